@@ -287,9 +287,14 @@ export class RaftHost {
     return [...this.#replicas.keys()];
   }
 
+  /** The applied index; 0 without a replica here. */
+  applied(group: GroupId): number {
+    return this.#replicas.get(group)?.raft.applied ?? 0;
+  }
+
   /** True if `group` is hosted here and has state to serve: a joining replica has none before its first snapshot is durable. */
   serves(group: GroupId): boolean {
-    return (this.#replicas.get(group)?.raft.applied ?? 0) > 0;
+    return this.applied(group) > 0;
   }
 
   isLeader(group: GroupId): boolean {

@@ -12,7 +12,7 @@ import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './trans
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, deleteSetAside, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
-import { Bill, DailySpend, Indexes, Listing, Tenants } from './catalog/index.ts';
+import { Bill, Changes, DailySpend, Indexes, Listing, RecentChanges, Tenants } from './catalog/index.ts';
 import { ContextService } from './service/index.ts';
 import { LongReads } from './reads/index.ts';
 import { Recall, Search } from './search/index.ts';
@@ -301,10 +301,13 @@ function buildServices(base: Base, cluster: ClusterNode, { archive, archiveContr
   const archiveReads = new ArchiveReads(archive?.reader ?? null);
   const timeoutMs = config.requestTimeoutMs;
   const commandFormat = (deadline: number) => cluster.formats.commandFormat(deadline);
-  const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
+  const appliedIndex = (group: number): number => host.applied(group);
+  const isLed = (group: number): boolean => host.leader(group) !== 0;
   const store = new ContextService({ apps, commandFormat, now, machine, router, network, ingest, longReads, archive: archiveReads, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const bill = new Bill({ rows: storage, indexes, router, network, prices, timeoutMs });
   const listing = new Listing({ rows: storage, indexes, bill, archive: archiveReads, router, network, timeoutMs });
+  const recent = new RecentChanges();
+  const changes = new Changes({ rows: storage, indexes, recent, appliedIndex, router, network, isLed, commandFormat, clusterId: () => cluster.founding.record?.clusterId ?? '', now, timeoutMs });
   const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), people: store.people, archive: archiveControl, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
@@ -313,7 +316,9 @@ function buildServices(base: Base, cluster: ClusterNode, { archive, archiveContr
     shares,
     rows: (context) => machine.rowsOf(context),
     hosts: (group) => router.hosts(group),
-    isLed: (group) => (host.status(group)?.leader ?? 0) !== 0,
+    isLed,
+    changes,
+    feedFailed: (error) => logger.error({ type: 'stream_failed', err: error }, 'stream read failed'),
     takeAccepted: () => connections.takeAccepted(),
     archive: archiveReads,
     barrier: (group) => router.barrier(group),
@@ -347,11 +352,11 @@ function buildServices(base: Base, cluster: ClusterNode, { archive, archiveContr
     if (path !== null) logger.info({ type: 'set_aside_deleted', path }, 'deleted the data that was set aside, for an erasure');
   };
   const jobs = new Jobs({ ...base, cluster, archive, archiveControl, recovery, leads, summaries, thaws: store.thaws, deleteCopies });
-  return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, summaries, gateway, unbilled, checkUpstream, jobs, leads };
+  return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, recent, changes, bill, dailySpend, tenants, shares, search, recall, streams, backups, summaries, gateway, unbilled, checkUpstream, jobs, leads };
 }
 
 /** Passes the events of the state machine and of the cluster to the rooms. */
-function connectEvents({ storage, metrics, indexes }: Base, cluster: ClusterNode, { jobs, streams, summaries, connections, leads }: Services): void {
+function connectEvents({ storage, metrics, indexes }: Base, cluster: ClusterNode, { jobs, streams, recent, summaries, connections, leads }: Services): void {
   const { host, machine } = cluster;
   machine.subscribe({
     draftRenewed: (context, draft) => jobs.expiry.renewDraft(context, draft),
@@ -370,6 +375,11 @@ function connectEvents({ storage, metrics, indexes }: Base, cluster: ClusterNode
     },
     restored: (group) => streams.hub.jumped(group),
     removed: (group) => streams.hub.removed(group),
+  });
+  machine.subscribe({
+    reported: (group, context, index) => recent.note(group, { context, index }),
+    restored: (group) => recent.forget(group),
+    removed: (group) => recent.forget(group),
   });
   cluster.subscribe({
     jobs: () => jobs.reports(),

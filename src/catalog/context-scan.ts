@@ -101,11 +101,11 @@ async function readMore(rows: ListedRows, scan: GroupScan, { prefix, descending,
 export type Candidates = readonly { readonly context: string; readonly header?: Uint8Array }[];
 
 /** All contexts of a group with the prefix and the terms, some at a time. */
-export async function* contextsWithin(rows: ListedRows, group: number, { prefix, terms }: Pick<ListSelection, 'prefix' | 'terms'>): AsyncGenerator<Candidates> {
+export async function* contextsWithin(rows: ListedRows, group: number, { prefix, terms }: Pick<ListSelection, 'prefix' | 'terms'>, after?: string): AsyncGenerator<Candidates> {
   let match = GroupTerms.read(rows, group, terms);
   if (match === null && terms.length > 0) return;
   if (match !== null && terms.length > 1 && plainId(prefix) !== '') ({ match } = await match.rarestWithin(prefix, MATCHING_ROWS));
-  for (let from: { after?: string } = {}; ; ) {
+  for (let from: { after?: string } = after === undefined ? {} : { after }; ; ) {
     const range = { ...from, prefix, limit: MATCHING_ROWS };
     const read: Candidates = match === null ? await rows.contexts(group, range) : (await match.contexts(range)).map((context) => ({ context }));
     yield read.filter(({ context }) => match?.hasOthers(context) !== false);

@@ -1,8 +1,12 @@
-/** Questions about many contexts: listings, tenants and the bill, with the indexes that serve them. */
+/** Questions about many contexts: listings, changes, tenants and the bill, with the indexes that serve them. */
 export { type GroupRouter, readGroups, readHostedGroups } from './all-groups.ts';
 export { type Account, countUncovered, emptyAccount } from './bill/accounts.ts';
 export { Bill, renderSum } from './bill/bill.ts';
 export { DailySpend } from './bill/daily-spend.ts';
+export { type Bookmark, type Followed, FROM_NOW, type Place } from './changes/bookmark.ts';
+export { Changes, type ChangesPage, type ChangesQuery, renderChange } from './changes/changes.ts';
+export { RecentChanges } from './changes/recent.ts';
+export type { Change, LiveChange, LiveGroup } from './changes/replica-changes.ts';
 export { eraseFamily } from './families.ts';
 export { Indexes } from './indexes/indexes.ts';
 export { cursorAfter, Listing } from './listing.ts';

@@ -3,6 +3,7 @@
  */
 export * from './records/index.ts';
 export { apply, withHeader } from './commands/apply.ts';
+export { isChange, withChangeIndex } from './commands/change-index.ts';
 export { ROOT_FIELD } from './commands/purge.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';

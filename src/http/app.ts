@@ -4,7 +4,6 @@ import type { Duplex } from 'node:stream';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
 import type { Ingest } from '../ingest/index.ts';
-import type { StreamServer } from '../streams/index.ts';
 import type { NodeTls } from '../transport/index.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
 import type { OtlpTraces, RequestSpan } from '../telemetry/tracing.ts';
@@ -15,6 +14,7 @@ import { mountArchiveRoutes } from './routes/archive-routes.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
 import { auditCalls } from './hooks/audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './hooks/callers.ts';
+import { mountChangeRoutes } from './routes/change-routes.ts';
 import { Connections } from './connections.ts';
 import { mountConsole } from './routes/console-routes.ts';
 import { encodeConversationId, mountConversationRoutes } from './routes/conversation-routes.ts';
@@ -45,7 +45,6 @@ import { mountWindowRoutes } from './routes/window-routes.ts';
 import { routedUrl } from './upstream-calls.ts';
 
 export interface AppDeps extends RouteDeps {
-  readonly streams?: Pick<StreamServer, 'max' | 'mount' | 'revoke'>;
   readonly audit?: AuditLog | null;
   /** Outlines bodies for the audit trail. */
   readonly ingest?: Pick<Ingest, 'outline'>;
@@ -124,7 +123,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();
-    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountArchiveRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
+    for (const mount of [mountContextRoutes, mountChangeRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountArchiveRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
     streams?.mount(v1, record);
   }, { prefix: '/v1' });
 }

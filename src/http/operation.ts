@@ -11,9 +11,10 @@ import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, shorten, type Schema, type ValueOf } from '../base/validation.ts';
 import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
 import type { ContextService } from '../service/index.ts';
-import type { Bill, DailySpend, Listing, Tenants } from '../catalog/index.ts';
+import type { Bill, Changes, DailySpend, Listing, Tenants } from '../catalog/index.ts';
 import type { Recall, Search } from '../search/index.ts';
 import { toJson, type ReadAnswer } from '../queries/index.ts';
+import type { StreamServer } from '../streams/index.ts';
 import type { Gateway } from '../gateway/index.ts';
 import type { UpstreamReport } from '../models/index.ts';
 import type { Apps } from '../config/apps.ts';
@@ -171,6 +172,8 @@ export function refuseBody(request: Pick<FastifyRequest, 'body'>): void {
 export interface RouteDeps {
   readonly store: ContextService;
   readonly listing: Pick<Listing, 'page'>;
+  readonly changes: Pick<Changes, 'start' | 'page' | 'cursorOf'>;
+  readonly streams?: Pick<StreamServer, 'max' | 'mount' | 'revoke' | 'openChanges'>;
   readonly bill: Pick<Bill, 'page' | 'priced' | 'accounts'>;
   readonly search: Pick<Search, 'page'>;
   readonly recall: Pick<Recall, 'recall' | 'read'>;

@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../raft/ports.ts';
 import type { Entry, GroupId } from '../../raft/types.ts';
-import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, hasLeft, IMAGE_TABLES, isTrimmed, replacementKey, summaryPlace, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, hasLeft, IMAGE_TABLES, isChange, isTrimmed, replacementKey, summaryPlace, stampOf, isVisible, withChangeIndex, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
@@ -26,6 +26,8 @@ export interface MachineListener {
   draftRenewed?(context: string, draft: string): void;
   /** A command changed the header of its context: every change of the conversation or its settings. `call`: a model call that it stored. */
   readonly applied?: (group: GroupId, context: string, header: ContextHeader, call?: ModelCall) => void;
+  /** The entry at `index` has made a change that the feed reports. */
+  readonly reported?: (group: GroupId, context: string, index: number) => void;
   /** Rows of about so many bytes have left for the archive. */
   readonly cooled?: (group: GroupId, bytes: number) => void;
   /** A snapshot replaced the state of the group; its changes have no events. */
@@ -240,7 +242,10 @@ export class Machine implements StateMachine {
     const plain = unpackCommand(entry.data);
     const command = plain === null ? null : decodeCommand(plain);
     if (command === null || !staysWithin(group, command)) return { ok: false, code: 'invalid_command' };
-    const outcome = apply(this.rows(group), stampOf(entry.data), command, formatOf(entry.data));
+    const rows = this.rows(group);
+    const format = formatOf(entry.data);
+    const outcome = withChangeIndex(rows, { command, outcome: apply(rows, stampOf(entry.data), command, format), format, index: entry.index });
+    const isReported = isChange(rows, command, outcome);
     let hash = crc32(entry.data, this.storage.stateHash(group));
     for (const write of outcome.writes) {
       this.storage.put(group, write);
@@ -252,6 +257,7 @@ export class Machine implements StateMachine {
     this.storage.setStateHash(group, hash);
     this.cache.applied(command.context, outcome);
     if (outcome.header !== null) for (const listener of this.listeners) listener.applied?.(group, command.context, outcome.header, outcome.call);
+    if (isReported) for (const listener of this.listeners) listener.reported?.(group, command.context, entry.index);
     for (const event of outcome.events) for (const listener of this.listeners) listener.changed?.(group, event);
     if (command.type === 'draft_open' && outcome.reply.ok && outcome.writes.length === 0) {
       for (const listener of this.listeners) listener.draftRenewed?.(command.context, command.draft);

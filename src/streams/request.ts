@@ -24,11 +24,19 @@ export interface DraftSelection {
   readonly isResumed: boolean;
 }
 
-export const CLIENT_STREAM_PATH = /^\/v1\/contexts\/[^/?#]*\/stream$/;
+export const CLIENT_STREAM_PATH = /^\/v1\/(?:contexts\/[^/?#]*\/stream|changes)$/;
 /** The number is the version of the `peer` encoding. */
 export const PEER_STREAM_PATH = '/stream/1';
 /** Above any version, and exact in a double. */
 const CURSOR = /^\d{1,15}$/;
+
+export function acceptsEvents({ accept = '' }: IncomingHttpHeaders): boolean {
+  return /\btext\/event-stream\b/i.test(accept);
+}
+
+export function asksForStream(headers: IncomingHttpHeaders): boolean {
+  return acceptsEvents(headers) || headers.upgrade?.toLowerCase() === 'websocket';
+}
 
 /** `path.id` is a stored id, with the caller's tenant. Throws ApiError invalid_request. */
 export function parseStreamRequest(path: { readonly id: string }, url: string, headers: IncomingHttpHeaders): StreamRequest {

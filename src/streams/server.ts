@@ -13,11 +13,12 @@ import { webSocketRefusal } from '../base/base-urls.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
+import { ChangeStreams, type ChangeSource, type ChangesOpening } from './change-streams.ts';
 import { selectDraft } from './draft-feed.ts';
 import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
 import { dialPeer, Relay, type DialOptions } from './relay.ts';
-import { CLIENT_STREAM_PATH, parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, type StreamRequest } from './request.ts';
+import { acceptsEvents, CLIENT_STREAM_PATH, parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, type StreamRequest } from './request.ts';
 import { CloseCode, SocketSink, SseSink, type Sink } from './sinks.ts';
 
 /** Clients send only pings and pongs. */
@@ -26,7 +27,6 @@ const INBOUND_BYTES_MAX = 4 * 1024;
 const INBOUND_FRAGMENTS_MAX = 32;
 /** A connection is cut this long after closing began. */
 const CLOSE_TIMEOUT_MS = 5_000;
-const EVENT_STREAM = /\btext\/event-stream\b/i;
 const STREAM_CALL = { rights: ['read'], lasting: 'stream', takesQueryToken: true } as const;
 const WEB_SOCKETS = {
   noServer: true,
@@ -42,7 +42,7 @@ const WEB_SOCKETS = {
 const STOP_TIMEOUT_MS = 1_000;
 const TICK_MS = 1_000;
 
-interface StreamServerOptions extends HubSource, DialOptions {
+interface StreamServerOptions extends HubSource, Omit<ChangeSource, 'shares'>, DialOptions {
   readonly hosts: (group: number) => boolean;
   /** host:port of the nodes with a replica of the group, the most likely to answer first. */
   readonly hostAddresses: (group: number) => readonly string[];
@@ -56,11 +56,22 @@ interface StreamServerOptions extends HubSource, DialOptions {
 /** Source of a stream's frames. */
 type Origin = { readonly at: 'here' } | { readonly at: 'peer'; readonly ws: WebSocket };
 
+/** A stream that is ready for its connection. */
+interface Opening {
+  readonly start: (sink: Sink) => void;
+  /** The client is gone, or its handshake was refused. */
+  readonly abandon?: () => void;
+}
+
+/** Finds what a stream begins with; null if there is nothing to send. Throws ApiError. */
+type Prepare = (isEvents: boolean) => Promise<Opening | null>;
+
 /** Reports the status of an answer that bypasses fastify's hooks. */
 type OnOpen = (reply: FastifyReply, status: number) => void;
 
 export class StreamServer {
   readonly hub: StreamHub;
+  private readonly changes: ChangeStreams;
   private readonly options: StreamServerOptions;
   private readonly server = new WebSocketServer(WEB_SOCKETS);
   private readonly relays = new Set<Relay>();
@@ -80,6 +91,7 @@ export class StreamServer {
   constructor(options: StreamServerOptions) {
     this.options = options;
     this.hub = new StreamHub(options);
+    this.changes = new ChangeStreams(options);
     this.server.on('wsClientError', (error, socket, request) => this.refuseUpgrade(request, socket, new ApiError('invalid_request', `This is not a WebSocket handshake: ${error.message}.`, { path: 'Upgrade' })));
     // setImmediate: after received data is read, as in the hub.
     this.ticker = setInterval(() => setImmediate(() => this.tick(performance.now())), TICK_MS);
@@ -113,6 +125,7 @@ export class StreamServer {
   /** Closes every stream with 1012. */
   disconnect(reason: string): void {
     this.hub.closeAll(reason);
+    this.changes.closeAll(reason);
     for (const relay of this.relays) relay.end(CloseCode.restart, reason);
   }
 
@@ -133,7 +146,7 @@ export class StreamServer {
   handleUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     socket.on('error', () => socket.destroy());
     if (request.method !== 'GET' || !CLIENT_STREAM_PATH.test(pathOf(request.url ?? ''))) {
-      return this.refuseUpgrade(request, socket, webSocketRefusal(request.url ?? '') ?? new ApiError('not_found', 'There is no WebSocket at this path. Streams are at GET /v1/contexts/:id/stream.'));
+      return this.refuseUpgrade(request, socket, webSocketRefusal(request.url ?? '') ?? new ApiError('not_found', 'There is no WebSocket at this path. Streams are at GET /v1/contexts/:id/stream and GET /v1/changes.'));
     }
     const { api } = this;
     if (api === null) throw new Error('mount must be called before the first upgrade');
@@ -146,23 +159,45 @@ export class StreamServer {
     this.onOpen = onOpen;
     this.api = api;
     api.get<{ Params: { id: string } }>('/contexts/:id/stream', { schema: { hide: true, call: { name: 'streamContext', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
-      const head = this.upgrades.get(request.raw);
-      if (head === undefined && !EVENT_STREAM.test(request.headers.accept ?? '')) {
-        throw new ApiError('invalid_request', 'A stream is a WebSocket (Upgrade: websocket) or server-sent events (Accept: text/event-stream).', { path: 'Accept' });
-      }
-      const stream = parseStreamRequest(request.params, request.url, request.headers);
-      return head === undefined ? this.openEvents(request, reply, stream) : this.openSocket(reply, stream, head);
+      this.assertStream(request);
+      return this.openClient(reply, this.preparing(parseStreamRequest(request.params, request.url, request.headers)));
     });
     api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true, call: { name: 'streamDraft', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
-      return this.openEvents(request, reply, parseDraftStreamRequest(request.params, request.raw.url ?? '', request.headers));
+      return this.openEvents(reply, this.preparing(parseDraftStreamRequest(request.params, request.raw.url ?? '', request.headers)));
     });
   }
 
+  /** Answers a request for the feed of changes as a stream. Throws ApiError. */
+  openChanges(reply: FastifyReply, open: () => Promise<ChangesOpening>): Promise<FastifyReply> {
+    this.assertStream(reply.request);
+    return this.openClient(reply, async () => {
+      const opening = await open();
+      return { start: (sink) => this.changes.open(sink, opening) };
+    });
+  }
+
+  private assertStream(request: FastifyRequest): void {
+    if (this.upgrades.has(request.raw) || acceptsEvents(request.headers)) return;
+    throw new ApiError('invalid_request', 'A stream is a WebSocket (Upgrade: websocket) or server-sent events (Accept: text/event-stream).', { path: 'Accept' });
+  }
+
+  private openClient(reply: FastifyReply, prepare: Prepare): Promise<FastifyReply> {
+    const head = this.upgrades.get(reply.request.raw);
+    return head === undefined ? this.openEvents(reply, prepare) : this.openSocket(reply, prepare, head);
+  }
+
+  private preparing(stream: StreamRequest): Prepare {
+    return async (isEvents) => {
+      const origin = await this.find(stream, isEvents);
+      return origin && { start: (sink) => this.start(sink, stream, origin), ...(origin.at === 'peer' && { abandon: () => origin.ws.terminate() }) };
+    };
+  }
+
   /** Server-sent events. Throws ApiError. */
-  private async openEvents(request: FastifyRequest, reply: FastifyReply, stream: StreamRequest): Promise<FastifyReply> {
-    const { socket } = request.raw;
-    const origin = await this.admit(socket, stream, true);
-    if (origin === null) {
+  private async openEvents(reply: FastifyReply, prepare: Prepare): Promise<FastifyReply> {
+    const { socket } = reply.request.raw;
+    const opening = await this.admit(socket, () => prepare(true));
+    if (opening === null) {
       this.clients.delete(socket);
       this.options.requestAnswered(204);
       // An EventSource would reconnect after an empty stream; 204 stops it.
@@ -175,40 +210,40 @@ export class StreamServer {
     for (const [name, value] of Object.entries(reply.getHeaders())) if (value !== undefined) response.setHeader(name, value);
     response.once('close', () => this.clients.delete(socket));
     if (!response.destroyed && !socket.destroyed) {
-      this.start(this.sinkOf(socket, new SseSink(response)), stream, origin);
+      this.begin(opening, socket, new SseSink(response));
     } else {
       this.clients.delete(socket);
-      if (origin.at === 'peer') origin.ws.terminate();
+      opening.abandon?.();
     }
     return reply;
   }
 
   /** A WebSocket. Throws ApiError. */
-  private async openSocket(reply: FastifyReply, stream: StreamRequest, head: Buffer): Promise<FastifyReply> {
+  private async openSocket(reply: FastifyReply, prepare: Prepare, head: Buffer): Promise<FastifyReply> {
     const request = reply.request.raw;
     const { socket } = request;
     socket.once('close', () => this.clients.delete(socket));
-    const origin = await this.admit(socket, stream, false);
-    if (origin === null) throw new Error('a WebSocket stream always has an origin');
+    const opening = await this.admit(socket, () => prepare(false));
+    if (opening === null) throw new Error('a WebSocket stream always opens');
     reply.hijack();
     let isOpen = false;
     this.server.handleUpgrade(request, socket, head, (ws) => {
       isOpen = true;
       this.options.requestAnswered(101);
       this.onOpen?.(reply, 101);
-      this.start(this.sinkOf(socket, new SocketSink(ws, socket, 'client')), stream, origin);
+      this.begin(opening, socket, new SocketSink(ws, socket, 'client'));
     });
     // The handshake was refused, or the client has disconnected.
     if (!isOpen) this.onOpen?.(reply, 400);
-    if (!isOpen && origin.at === 'peer') origin.ws.terminate();
+    if (!isOpen) opening.abandon?.();
     // `ws` has answered. Closing the response ends its trace and frees it; the socket stays open.
     reply.raw.statusCode = isOpen ? 101 : 400;
     reply.raw.destroy();
     return reply;
   }
 
-  /** Counts the client and finds the origin of its stream; null if there is nothing to send. Throws ApiError. */
-  private async admit(socket: Duplex, stream: StreamRequest, isEvents: boolean): Promise<Origin | null> {
+  /** Counts the client and prepares its stream. Throws ApiError. */
+  private async admit(socket: Duplex, prepare: () => Promise<Opening | null>): Promise<Opening | null> {
     if (this.isClosing) throw stopping();
     const { connectionsMax } = this.options;
     if (this.clients.size >= connectionsMax) {
@@ -216,7 +251,7 @@ export class StreamServer {
     }
     this.clients.add(socket);
     try {
-      return await this.find(stream, isEvents);
+      return await prepare();
     } catch (error) {
       this.clients.delete(socket);
       throw error;
@@ -228,9 +263,10 @@ export class StreamServer {
     return draft === null ? status === 'tombstoned' && cursor === version : selectDraft(this.options.rows(context), context, draft) === null;
   }
 
-  private sinkOf(socket: Duplex, sink: Sink): Sink {
+  private begin(opening: Opening, socket: Duplex, sink: Sink): void {
     this.sinks.set(socket, sink);
-    return sink;
+    opening.start(sink);
+    if (this.isClosing) this.disconnect('the node is stopping');
   }
 
   private start(sink: Sink, stream: StreamRequest, origin: Origin): void {
@@ -243,7 +279,6 @@ export class StreamServer {
       const relay = new Relay(origin.ws, sink, () => this.relays.delete(relay));
       this.relays.add(relay);
     }
-    if (this.isClosing) this.disconnect('the node is stopping');
   }
 
   private async find(stream: StreamRequest, isEvents: boolean): Promise<Origin | null> {
@@ -290,10 +325,11 @@ export class StreamServer {
     this.peers.add(socket);
     socket.once('close', () => this.peers.delete(socket));
     if (stream.isEvents && this.hasEnded(header, stream)) socket.end('HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n');
-    else this.server.handleUpgrade(request, socket, head, (ws) => this.start(new SocketSink(ws, socket, 'peer'), stream, { at: 'here' }));
+    else this.server.handleUpgrade(request, socket, head, (ws) => this.begin({ start: (sink) => this.start(sink, stream, { at: 'here' }) }, socket, new SocketSink(ws, socket, 'peer')));
   }
 
   private tick(nowMs: number): void {
+    this.changes.tick(nowMs);
     for (const relay of this.relays) if (relay.tick(nowMs)) this.relaysEvicted++;
   }
 

@@ -29,6 +29,10 @@ export const RequestKind = {
   marks: 12,
   /** The tenants or applications in some groups, with their sums. */
   accounts: 13,
+  /** A page of the changes of some groups. */
+  changes: 14,
+  /** The newest changes of some groups, for all streams of the feed on another node. */
+  live: 15,
   /** What a node's database has of the archive. */
   archive: 20,
   /** A step of a comparison with the archive, or of its detachment. */

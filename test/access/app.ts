@@ -40,6 +40,7 @@ const schema = {
 const streams: NonNullable<AppDeps['streams']> = {
   max: 8,
   revoke: () => false,
+  openChanges: async (reply) => reply.send(endless()),
   mount: (api) => void api.get('/contexts/:id/stream', { schema }, async () => endless()),
 };
 

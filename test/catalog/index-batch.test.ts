@@ -15,6 +15,7 @@ function entry(calls: number): Entry {
     status: 'active',
     app: '',
     predatesAuthors: false,
+    changeIndex: -1,
     follows: 0,
     updatedAt: AT,
     creationAge: 0,

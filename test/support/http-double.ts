@@ -234,7 +234,9 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const noAccounts = async () => ({ accounts: [], hasMore: false });
-  const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
+  const bookmark = { places: [], nextGroup: 0, completeAt: 0 };
+  const changes = { start: async () => ({ bookmark, isReset: false }), page: async () => ({ changes: [], bookmark, hasMore: false, isDelayed: false }), cursorOf: () => 'cursor' };
+  const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, changes, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };
 }

@@ -29,6 +29,21 @@ const NO_CALLS: IndexedCalls = {
   runs: [],
 };
 
+const UNLISTED: Entry = {
+  status: 'hidden',
+  app: '',
+  follows: 0,
+  updatedAt: 0,
+  creationAge: 0,
+  messageAge: 0,
+  idle: -1,
+  expiry: -1,
+  work: -1,
+  changeIndex: -1,
+  predatesAuthors: false,
+  calls: NO_CALLS,
+};
+
 /** A context as of now, read past the cache. Use it in the same turn of the event loop. */
 export interface StoredContext {
   readonly id: string;
@@ -65,7 +80,7 @@ export function describe({ id, header, rows }: StoredContext): { entry: Entry; a
   const { updatedAt } = header;
   const endsAt = expiresAt(header, config);
   const entry: Entry = {
-    status: isVisible(header) ? header.status : 'copying',
+    status: isVisible(header) ? header.status : 'hidden',
     app: app === undefined ? '' : appScope(app),
     follows: followsOf(config, app),
     updatedAt,
@@ -74,11 +89,18 @@ export function describe({ id, header, rows }: StoredContext): { entry: Entry; a
     idle: isVisible(header) && !isFullyCold(header) ? idleSince(header) : -1,
     expiry: Number.isFinite(endsAt) ? endsAt : -1,
     work: config !== null && hasWork(config, header) ? 0 : -1,
+    changeIndex: header.changeIndex ?? -1,
     predatesAuthors: config?.ownership?.predatesAuthors ?? true,
     calls: NO_CALLS,
     ...(isLost(header) && { isLost: true }),
   };
   return { entry, app: app ?? '' };
+}
+
+/** Only the feed lists a purged context. Null if there is none, or it has nothing to report. */
+export function purgedEntry(header: ContextHeader | null): Entry | null {
+  if (header?.changeIndex === undefined) return null;
+  return { ...UNLISTED, changeIndex: header.changeIndex };
 }
 
 function followsOf(config: ContextConfig | null, app: string | undefined): number {

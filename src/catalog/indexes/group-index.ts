@@ -2,8 +2,9 @@
 import type { TimeSlices } from '../../base/time-slices.ts';
 import type { ModelCall } from '../../contexts/index.ts';
 import type { DerivedRange, DerivedRow, DerivedRows, Storage } from '../../storage/index.ts';
+import { headerOf } from '../../storage/index.ts';
 import { type Prices, lacksModel } from '../../prices/index.ts';
-import { describe, hasCalls, readContext, sumCalls, type Known } from './entries.ts';
+import { describe, hasCalls, purgedEntry, readContext, sumCalls, type Known } from './entries.ts';
 import { IndexBatch, type ContextCounts } from './index-batch.ts';
 import { ENTRIES, ENTRY_ROW, positionOf, QUEUES, SUMMARY_KEY, SUMMARY_ROW } from './layout.ts';
 
@@ -152,7 +153,10 @@ export class GroupIndex {
     const known = isNew ? { entry: null, added: [] } : this.known(id);
     this.#added.delete(id);
     this.rows.take(id);
-    if (context === null) return batch.replace(id, { before: known.entry, after: null, app: '' });
+    if (context === null) {
+      const after = purgedEntry(headerOf(storage, this.#group, id));
+      return batch.replace(id, { before: known.entry, after, app: '' });
+    }
     const { entry, app } = describe(context);
     const isBilled = prices !== null && hasCalls(context);
     const calls = isBilled ? await sumCalls(context, known, { prices, slices }) : entry.calls;

@@ -86,7 +86,7 @@ export class IndexBatch {
   }
 
   #count(entry: Entry | null, sign: 1 | -1): void {
-    if (entry === null || entry.status === 'copying') return;
+    if (entry === null || entry.status === 'hidden') return;
     this.counts[entry.idle >= 0 ? 'hot' : 'cold'] += sign;
     if (entry.isLost === true) this.counts.lost += sign;
   }
@@ -111,7 +111,7 @@ export class IndexBatch {
 
 /** The count that has the context; '' for none. */
 function followerOf(entry: Entry | null): string {
-  const isCounted = entry !== null && entry.app !== '' && entry.status !== 'copying';
+  const isCounted = entry !== null && entry.app !== '' && entry.status !== 'hidden';
   return isCounted ? `${entry.app} ${entry.follows}` : '';
 }
 

@@ -10,11 +10,12 @@
  *   i  time id                 list of contexts with rows on the nodes, by `idleSince`
  *   t  time id                 list by expiry
  *   w  time id                 list of contexts with work for a new leader; the time is 0
+ *   f  tenant index id         list by the Raft index of the last change, for the feed
  *   p  tenant id               list of contexts that began before messages had authors
  *   a  tenant app              counts of an application's contexts, by the settings that they follow
  *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
  *
- * Every cold context leaves an entry and about four rows of lists, so each byte counts. No erasure
+ * Every cold context leaves an entry and about five rows of lists, so each byte counts. No erasure
  * compacts these rows: they must have no content, and no metadata but the application's name.
  */
 import { hash } from 'node:crypto';
@@ -37,7 +38,7 @@ import type { Run } from '../../prices/index.ts';
 import type { Position } from '../../queries/index.ts';
 
 /** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
-export const LAYOUT_VERSION = 4;
+export const LAYOUT_VERSION = 5;
 export { APP_FIELD };
 export const SUMMARY_KEY = 'M';
 export const ENTRIES = 'e';
@@ -100,7 +101,8 @@ const CALLS = record({
 export interface IndexedCalls extends ValueOf<typeof CALLS> {}
 
 const BASE_ENTRY = record({
-  status: oneOf('active', 'tombstoned', 'copying'),
+  /** `hidden`: purged, or an unfinished fork or restore. */
+  status: oneOf('active', 'tombstoned', 'hidden'),
   /** The scope of its application, or ''. */
   app: STRING,
   /** FOLLOWS_BITS. */
@@ -113,6 +115,8 @@ const BASE_ENTRY = record({
   idle: UINT_OR_NONE,
   expiry: UINT_OR_NONE,
   work: UINT_OR_NONE,
+  /** -1: it has not changed since the feed began. */
+  changeIndex: UINT_OR_NONE,
   predatesAuthors: BOOL,
   calls: CALLS,
 });
@@ -146,6 +150,10 @@ export function orderList(order: TimeOrder, tenant: string, scope: string): stri
 
 export function callDayList(tenant: string): string {
   return `d${tenant}\0`;
+}
+
+export function changeList(tenant: string): string {
+  return `f${tenant}\0`;
 }
 
 export function unattributedList(tenant: string): string {
@@ -197,14 +205,15 @@ export function listRows(context: string, entry: Entry | null): Map<string, numb
   for (const queue of ['idle', 'expiry', 'work'] as const) {
     if (entry[queue] >= 0) rows.set(QUEUES[queue] + timeKey(entry[queue]) + context, 0);
   }
-  if (entry.status === 'copying') return rows;
-  const { updatedAt, creationAge, messageAge } = entry;
+  const { updatedAt, creationAge, messageAge, changeIndex } = entry;
   const tenant = tenantOf(context);
-  if (entry.predatesAuthors) rows.set(unattributedList(tenant) + plainId(context), 0);
   const at = (time: number): string => timeKey(time) + plainId(context);
+  const status = entry.status === 'active' ? 0 : DELETED_BIT;
+  if (changeIndex >= 0) rows.set(changeList(tenant) + at(changeIndex), status);
+  if (entry.status === 'hidden') return rows;
+  if (entry.predatesAuthors) rows.set(unattributedList(tenant) + plainId(context), 0);
   const created = at(updatedAt - creationAge);
   const updated = at(updatedAt);
-  const status = entry.status === 'active' ? 0 : DELETED_BIT;
   for (const scope of [SCOPES.all, entry.app, entry.status === 'active' ? '' : SCOPES.deleted]) {
     if (scope === '') continue;
     rows.set(orderList('created_at', tenant, scope) + created, status);

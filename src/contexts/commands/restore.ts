@@ -214,7 +214,8 @@ function validHeader(header: ContextHeader, format: number): boolean {
   )
     return false;
   if (header.lost !== undefined) return false;
-  if (header.salvagedVersion !== undefined && format < POSITION_FORMAT) return false;
+  if ((header.salvagedVersion ?? header.changeIndex) !== undefined && format < POSITION_FORMAT)
+    return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
   if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)
     return false;

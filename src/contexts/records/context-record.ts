@@ -22,7 +22,7 @@ export const LIFE_FORMAT = 6;
 export const CALL_FORMAT = 7;
 /** The archive's facts, cold contexts, branches, the links and ledgers of applications, and the stages of retention.ts. */
 export const FACTS_FORMAT = 8;
-/** Positions in the archive (archive-journal.ts), lost and salvaged contexts, authors and owners (people/), and the delete of a cold context without its image. */
+/** Positions in the archive (archive-journal.ts), lost and salvaged contexts, authors and owners (people/), the index of the last change, and the delete of a cold context without its image. */
 export const POSITION_FORMAT = 9;
 
 const FIELDS = {
@@ -202,7 +202,7 @@ export interface LostPart extends ValueOf<typeof LOST_PART> {}
 /** `clearedSeq`: a `clear` has since erased the messages up to here, so nobody misses them. */
 const LOST = record({ ...LOST_FIELDS, clearedSeq: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string; readonly changeIndex?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
@@ -224,8 +224,10 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withLosses = withOptional(withOptional(withKey, 'lost', LOST, 19), 'salvagedVersion', UINT, 20);
   // Of a purged context: the first of its family, so that the family can still be erased. Needs POSITION_FORMAT.
   const withRoot = withOptional(withLosses, 'root', STRING, 21);
+  // The Raft index of the last change (commands/change-index.ts). Needs POSITION_FORMAT.
+  const withChange = withOptional(withRoot, 'changeIndex', UINT, 22);
   // `warmedAt`: when `cold` was removed last. Both need FACTS_FORMAT.
-  return withOptional(withOptional(withRoot, 'warmedAt', UINT, 10), 'cold', COLD, 11);
+  return withOptional(withOptional(withChange, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 
 const BASE_CALL_MARKS = record({

@@ -21,9 +21,10 @@ export const DEFERRED_TABLES = ['expired', 'uncleaned'] as const;
 
 /**
  * A purged header refuses retries, and its row in the archive refuses late flushes. This outlasts
- * both. It counts from `purge_done`, for which every node that had the context has answered.
+ * both. It counts from `purge_done`, for which every node that had the context has answered. It is
+ * also the life of a cursor of the feed, which reports a purge by that header.
  */
-const RESERVED_MS = 2 * 86_400_000;
+export const RESERVED_MS = 2 * 86_400_000;
 const RESERVED_UNTIL = row(UINT);
 
 export function reservationWrite(context: string, stampMs: number): Write {

@@ -57,7 +57,9 @@ function isCovered(request: FastifyRequest, status: number, reads: Config['audit
   if (status >= 400 && status < 500 && status !== 404 && status !== 405) return true;
   if (isExport(request)) return true;
   if (reads === 'off') return false;
-  return reads === 'all' || byOperator === true || (call.lasting === 'stream' && status < 400);
+  return (
+    reads === 'all' || byOperator === true || (lastingOf(request) === 'stream' && status < 400)
+  );
 }
 
 /** `fastpaca export` reads pages as applications do, so it names its purpose. */

@@ -5,6 +5,7 @@ import { invalid, shorten } from '../../base/validation.ts';
 import { ApiError } from '../../base/errors.ts';
 import { coversContext, coversPattern, hasRight } from '../../base/rights.ts';
 import type { CallNeeds, Right } from '../../base/rights.ts';
+import { asksForStream } from '../../streams/index.ts';
 
 export interface Call extends CallNeeds {
   /** Its operation id. */
@@ -19,6 +20,8 @@ export interface Call extends CallNeeds {
   readonly exportsLines?: true;
   /** It runs for as long as the client reads. */
   readonly lasting?: 'stream' | 'export';
+  /** It lasts only if the client asks for a stream. */
+  readonly hasPages?: true;
   /** Browsers make it without headers, so it takes `?access_token=`. */
   readonly takesQueryToken?: true;
   /** It may create a context. */
@@ -62,6 +65,7 @@ export function acceptsLines(accept: string | undefined): boolean {
 }
 
 export function lastingOf({ call, headers }: FastifyRequest): Call['lasting'] {
+  if (call.hasPages && !asksForStream(headers)) return undefined;
   return call.exportsLines && acceptsLines(headers.accept) ? 'export' : call.lasting;
 }
 

@@ -5,7 +5,7 @@ import { limitsOf, type Limits } from '../../config/access-settings.ts';
 import { ApiError } from '../../base/errors.ts';
 import { checking } from './guards.ts';
 import { clientOf, isUser, onceEnded } from './callers.ts';
-import { isReading } from './rights.ts';
+import { isReading, lastingOf } from './rights.ts';
 import { ContextQuota } from './context-quota.ts';
 import { announcedBytes } from './memory-limits.ts';
 import { MINUTE_MS, type Allowance, type MinuteCounter } from './rate-limit.ts';
@@ -83,7 +83,7 @@ class TenantUsages {
     }
     // Refunded at once: a body counts when it has arrived.
     this.#charge(usage, request, ['bytes', announcedBytes(request) ?? 0])?.();
-    if (request.call.lasting === 'stream') this.#admitStream(usage, request, reply);
+    if (lastingOf(request) === 'stream') this.#admitStream(usage, request, reply);
   }
 
   #admitStream(usage: Usage, request: FastifyRequest, reply: FastifyReply): void {

@@ -21,7 +21,10 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
   // Calls of unknown size that were large, and likely will be again.
   const large = new Set<string>();
   const laneOf = (request: FastifyRequest, bytes: number | null): Lane => {
-    if (request.call.lane === 'long' || lastingOf(request) === 'export') return 'long';
+    const lasting = lastingOf(request);
+    // A stream pays for each page that it reads, and holds no deposit.
+    if ((request.call.lane === 'long' && lasting !== 'stream') || lasting === 'export')
+      return 'long';
     const isKnown = bytes !== null && !isReading(request.method);
     return (isKnown ? bytes > SMALL_BYTES : large.has(kindOf(request))) ? 'long' : 'short';
   };

@@ -26,6 +26,10 @@ export const FILTERS = { 'metadata.KEY': { type: 'string', description: 'Only co
 const USER = { type: 'string', minLength: 1, maxLength: PERSON_LENGTH_MAX } as const;
 const MAY_HAVE_MISSED = 'Some conversations are older than the authors of messages. They were erased only if their user_id names this user.';
 export const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
+export const LIST_FILTERS = {
+  'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
+  user: { ...USER, description: 'Only contexts that this person owns or has written in. Each then has the field share.' },
+} as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, listing, search, tenants, answers, sender, config } = deps;
@@ -39,8 +43,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       ...CURSOR,
       ...PREFIX,
       status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all, but only active ones by last_message_at.' },
-      'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
-      user: { ...USER, description: 'Only contexts that this person owns or has written in. Each then has the field share.' },
+      ...LIST_FILTERS,
       order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Every order works with any number of contexts, in both directions.' },
       direction: { type: 'string', enum: ['asc', 'desc'], description: 'Absent: asc by id, desc by time.' },
       include: { type: 'string', enum: ['last_message', 'preview'], description: 'Adds the newest message of each context, or the beginnings of its first question and its newest message.' },
@@ -280,7 +283,7 @@ export function storedTerms({ tenant }: Grant, filters: ReadonlyMap<string, stri
 }
 
 /** Until an upgrade has ended, only `user_id` names a person. Throws ApiError. */
-async function userTerms(store: ApiRouteDeps['store'], grant: Grant, user: string | null): Promise<string[]> {
+export async function userTerms(store: ApiRouteDeps['store'], grant: Grant, user: string | null): Promise<string[]> {
   if (user === null) return [];
   const byMetadata = storedTerms(grant, new Map([[USER_FIELD, user]]));
   return (await store.keepsPeople()) ? [storedId(grant.tenant, personTerm(user))] : byMetadata;

@@ -1,0 +1,108 @@
+/**
+ * How far a reader of the feed has come, and the cursor that carries this between nodes. A cursor is
+ * encrypted, because the indexes of the groups would tell a tenant when the others write.
+ */
+import { createCipheriv, createDecipheriv, hash, randomBytes } from 'node:crypto';
+import { list, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
+import { GROUP_COUNT } from '../../base/constants.ts';
+import { RESERVED_MS } from '../../contexts/index.ts';
+import { readCursor, writeCursor, type ListSelection } from '../../queries/index.ts';
+
+const CIPHER = 'aes-256-gcm';
+const IV_BYTES = 12;
+const TAG_BYTES = 16;
+const ADVICE = 'Use 0, or a cursor of GET /v1/changes with the same filters.';
+
+/** The contexts that a reader follows. */
+export type Followed = Pick<ListSelection, 'prefix' | 'terms'>;
+
+/** A reader's place in one group. */
+export interface Place {
+  /** It has the changes up to this Raft index. -1: it has not begun, and begins at the applied one. */
+  readonly index: number;
+  /** Present while it gets the contexts that existed at `index`: the last of them so far, or ''. */
+  readonly listed?: string;
+}
+
+export interface Bookmark {
+  /** By group. */
+  readonly places: readonly Place[];
+  /** The next page begins with this group, so that a busy one holds up no other. */
+  readonly nextGroup: number;
+  /** The reader has all changes before this time of the cluster. */
+  readonly completeAt: number;
+}
+
+export const FROM_NOW: Place = { index: -1 };
+export const FROM_THE_BEGINNING: Place = { index: -1, listed: '' };
+
+/** Most groups have only an index. */
+const BOOKMARK_ROW = row(
+  record({
+    indexes: list(UINT_OR_NONE),
+    listings: list(record({ group: UINT, listed: STRING })),
+    nextGroup: UINT,
+    completeAt: UINT,
+  }),
+);
+
+export function newBookmark(place: Place, nowMs: number): Bookmark {
+  const places = Array.from({ length: GROUP_COUNT }, () => place);
+  return { places, nextGroup: 0, completeAt: nowMs };
+}
+
+/** After this time, the nodes may have forgotten a purge that the reader has not got. */
+export function isOutdated({ completeAt }: Bookmark, nowMs: number): boolean {
+  return nowMs - completeAt > RESERVED_MS;
+}
+
+/** No bookmark may have the place FROM_NOW, which means another index at each read. */
+export function cursorOf(bookmark: Bookmark, followed: Followed, clusterId: string): string {
+  const { places, nextGroup, completeAt } = bookmark;
+  const indexes = places.map(({ index }) => index);
+  const listings = places.flatMap(({ index, listed }, group) =>
+    index < 0 || listed === undefined ? [] : { group, listed },
+  );
+  const plain = BOOKMARK_ROW.encode({ indexes, listings, nextGroup, completeAt });
+  const iv = randomBytes(IV_BYTES);
+  const cipher = createCipheriv(CIPHER, keyOf(clusterId), iv);
+  const sealed = Buffer.concat([iv, cipher.update(plain), cipher.final(), cipher.getAuthTag()]);
+  return writeCursor([sealed.toString('base64')], queryOf(followed));
+}
+
+/** Null for a cursor of another cluster, as a restore founds one. Throws ApiError invalid_request. */
+export function bookmarkOf(cursor: string, followed: Followed, clusterId: string): Bookmark | null {
+  const [sealed] = readCursor(cursor, queryOf(followed), isSealed, ADVICE);
+  const stored = BOOKMARK_ROW.decode(unseal(Buffer.from(sealed, 'base64'), clusterId));
+  if (stored?.indexes.length !== GROUP_COUNT) return null;
+  const { indexes, listings, nextGroup, completeAt } = stored;
+  const places = indexes.map((index): Place => (index < 0 ? FROM_THE_BEGINNING : { index }));
+  for (const { group, listed } of listings) places[group] = { index: indexes[group] ?? -1, listed };
+  return { places, nextGroup, completeAt };
+}
+
+function unseal(sealed: Buffer, clusterId: string): Buffer | undefined {
+  try {
+    const decipher = createDecipheriv(CIPHER, keyOf(clusterId), sealed.subarray(0, IV_BYTES), {
+      authTagLength: TAG_BYTES,
+    });
+    decipher.setAuthTag(sealed.subarray(-TAG_BYTES));
+    const plain = decipher.update(sealed.subarray(IV_BYTES, -TAG_BYTES));
+    return Buffer.concat([plain, decipher.final()]);
+  } catch {
+    return undefined;
+  }
+}
+
+/** The id is random, only operators see it, and unlike the cluster's secret it is never rotated. */
+function keyOf(clusterId: string): Buffer {
+  return hash('sha256', `changes ${clusterId}`, 'buffer');
+}
+
+function queryOf({ prefix, terms }: Followed): unknown {
+  return ['changes', prefix, terms.toSorted()];
+}
+
+function isSealed(value: unknown): value is [string] {
+  return Array.isArray(value) && typeof value[0] === 'string';
+}

@@ -1,0 +1,258 @@
+/**
+ * GET /v1/changes: which contexts have changed, over all groups, wherever their replicas are. Each
+ * group is read by itself, so one without a leader delays only its own contexts.
+ */
+import { GROUP_COUNT } from '../../base/constants.ts';
+import { ApiError } from '../../base/errors.ts';
+import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
+import { plainId, POSITION_FORMAT } from '../../contexts/index.ts';
+import { DamageError, VoidRowsError } from '../../storage/index.ts';
+import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import { ALL_GROUPS, type GroupRouter } from '../all-groups.ts';
+import {
+  bookmarkOf,
+  cursorOf,
+  FROM_NOW,
+  FROM_THE_BEGINNING,
+  isOutdated,
+  newBookmark,
+} from './bookmark.ts';
+import type { Bookmark, Followed, Place } from './bookmark.ts';
+import { ReplicaChanges } from './replica-changes.ts';
+import type { Change, GroupPage, GroupPlace, LiveGroup, ReplicaParts } from './replica-changes.ts';
+
+/** After this time, a group whose leader has not answered counts as delayed. */
+const LEADER_MS = 1000;
+/** Replicas of a group that one read asks. */
+const HOSTS_ASKED = 2;
+const PAGES = {
+  what: 'pages of changes',
+  running: 16,
+  runningPerClient: 4,
+  waiting: 4096,
+  waitingPerClient: 2048,
+};
+
+export interface ChangesOptions extends ReplicaParts {
+  readonly router: GroupRouter;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'>;
+  /** Whether the replica on this node has a leader. */
+  readonly isLed: (group: number) => boolean;
+  readonly commandFormat: (deadline: number) => number | Promise<number>;
+  readonly clusterId: () => string;
+  /** Cluster time. */
+  readonly now: () => number;
+  readonly timeoutMs: number;
+}
+
+export interface ChangesQuery extends Followed {
+  readonly limit: number;
+}
+
+/** Where a request begins. `isReset`: at the beginning, because its cursor is too old. */
+export interface Start {
+  readonly bookmark: Bookmark;
+  readonly isReset: boolean;
+}
+
+export interface ChangesPage {
+  readonly changes: readonly Change[];
+  readonly bookmark: Bookmark;
+  readonly hasMore: boolean;
+  /** Some groups may have changes that cannot be read now. */
+  readonly isDelayed: boolean;
+}
+
+/** `isCurrent`: the replica has a leader. One without still answers from what it has. */
+type Answer<T> = T & { readonly isCurrent: boolean };
+type Answers<T> = { readonly groups: readonly Answer<T>[] };
+
+interface LiveRequest {
+  readonly wanted: readonly GroupPlace[];
+}
+interface PageRequest extends LiveRequest {
+  readonly query: ChangesQuery;
+}
+
+export class Changes {
+  readonly #options: ChangesOptions;
+  readonly #replicas: ReplicaChanges;
+  readonly #pages: PeerRequests<PageRequest, Answers<GroupPage>>;
+  readonly #live: PeerRequests<LiveRequest, Answers<LiveGroup>>;
+  readonly #queue = new FairQueue(PAGES);
+
+  constructor(options: ChangesOptions) {
+    const { network } = options;
+    this.#options = options;
+    this.#replicas = new ReplicaChanges(options);
+    this.#pages = new PeerRequests(network, RequestKind.changes, (asked) => this.#pageHere(asked));
+    this.#live = new PeerRequests(network, RequestKind.live, (asked) => this.#liveHere(asked));
+  }
+
+  /** `cursor` null: from now on. Throws ApiError: invalid_request, raft_unavailable. */
+  async start(cursor: string | null, followed: Followed): Promise<Start> {
+    const { commandFormat, clusterId, now, timeoutMs } = this.#options;
+    if ((await commandFormat(performance.now() + timeoutMs)) < POSITION_FORMAT) {
+      const message = 'The feed of changes begins when all nodes run this version. Retry then.';
+      throw new ApiError('raft_unavailable', message);
+    }
+    const nowMs = Math.floor(now());
+    if (cursor === null) return { bookmark: newBookmark(FROM_NOW, nowMs), isReset: false };
+    const bookmark = cursor === '0' ? null : bookmarkOf(cursor, followed, clusterId());
+    if (bookmark !== null && !isOutdated(bookmark, nowMs)) return { bookmark, isReset: false };
+    return { bookmark: newBookmark(FROM_THE_BEGINNING, nowMs), isReset: cursor !== '0' };
+  }
+
+  /** For the bookmark of a page. */
+  cursorOf(bookmark: Bookmark, followed: Followed): string {
+    return cursorOf(bookmark, followed, this.#options.clusterId());
+  }
+
+  /** Has all that was acknowledged before, unless it says otherwise. Throws ApiError: overloaded, raft_unavailable. */
+  page(bookmark: Bookmark, query: ChangesQuery, client: ClientName): Promise<ChangesPage> {
+    return this.#queue.run(client, async () => {
+      const { now, timeoutMs } = this.#options;
+      const startedAt = Math.floor(now());
+      const order = ALL_GROUPS.map((i) => (bookmark.nextGroup + i) % GROUP_COUNT);
+      const answers = await this.#ask(placesIn(bookmark.places, order), {
+        here: (wanted) => this.#pageHere({ wanted, query }),
+        there: (node, wanted) => this.#pages.send(node, { wanted, query }, timeoutMs),
+      });
+      const page = merged(bookmark, order, { answers, limit: query.limit });
+      // "Now" must have an index in every group.
+      if (![...answers.values()].some(isCurrent) || page.bookmark.places.includes(FROM_NOW))
+        throw unreachable();
+      const isComplete = !page.hasMore && !page.isDelayed;
+      return isComplete ? { ...page, bookmark: { ...page.bookmark, completeAt: startedAt } } : page;
+    });
+  }
+
+  /**
+   * The changes of all tenants after these places, by group. `completeAt`: as that of a bookmark;
+   * null if a group is delayed. Throws ApiError raft_unavailable.
+   */
+  async live(places: readonly Place[]) {
+    const startedAt = Math.floor(this.#options.now());
+    const groups = await this.#ask(placesIn(places, ALL_GROUPS), {
+      here: (wanted) => this.#liveHere({ wanted }),
+      there: (node, wanted) => this.#live.send(node, { wanted }, LEADER_MS),
+    });
+    const current = [...groups.values()].filter(isCurrent).length;
+    if (current === 0) throw unreachable();
+    return { groups, completeAt: current === GROUP_COUNT ? startedAt : null };
+  }
+
+  /** Reads each group here if it can, and asks another replica until one is current. */
+  async #ask<T extends { readonly group: number }>(
+    all: readonly GroupPlace[],
+    readers: {
+      readonly here: (wanted: readonly GroupPlace[]) => Promise<Answers<T>>;
+      readonly there: (node: string, wanted: readonly GroupPlace[]) => Promise<Answers<T>>;
+    },
+  ): Promise<Map<number, Answer<T>>> {
+    const answers = new Map<number, Answer<T>>();
+    for (let attempt = 0; attempt < HOSTS_ASKED; attempt++) {
+      const open = all.filter(({ group }) => answers.get(group)?.isCurrent !== true);
+      const byHost = Map.groupBy(open, ({ group }) => this.#hostOf(group, attempt));
+      const reads = [...byHost].map(async ([host, wanted]) => {
+        if (host === undefined) return;
+        const read = host === null ? readers.here(wanted) : readers.there(host, wanted);
+        const { groups } = await read.catch(noAnswers);
+        for (const answer of groups) answers.set(answer.group, answer);
+      });
+      await Promise.all(reads);
+    }
+    return answers;
+  }
+
+  /** null: this node. undefined: no further replica can be reached. */
+  #hostOf(group: number, attempt: number): string | null | undefined {
+    const { router, network } = this.#options;
+    const isHere = router.hosts(group);
+    if (isHere && attempt === 0) return null;
+    const others = router.hostsOf(group).filter((node) => network.isUp(node));
+    return others[isHere ? attempt - 1 : attempt];
+  }
+
+  async #pageHere({ wanted, query }: PageRequest): Promise<Answers<GroupPage>> {
+    const { router, isLed } = this.#options;
+    const current = new Set<number>();
+    // All in one turn of the event loop, so that they share one round of messages.
+    const barriers = wanted.map(async ({ group }) => {
+      if (isLed(group) && (await router.barrier(group, LEADER_MS).catch(() => false)))
+        current.add(group);
+    });
+    await Promise.all(barriers);
+    const pages = await this.#replicas.page(this.#hosted(wanted), query);
+    const groups = pages.map((page) => ({ ...page, isCurrent: current.has(page.group) }));
+    return { groups: this.#hosted(groups) };
+  }
+
+  async #liveHere({ wanted }: LiveRequest): Promise<Answers<LiveGroup>> {
+    const { isLed } = this.#options;
+    const groups = this.#hosted(await this.#replicas.live(this.#hosted(wanted)));
+    return { groups: groups.map((live) => ({ ...live, isCurrent: isLed(live.group) })) };
+  }
+
+  /** Also after a read: a replica that has left meanwhile may have been followed by an empty one. */
+  #hosted<T extends { readonly group: number }>(items: readonly T[]): T[] {
+    return items.filter(({ group }) => this.#options.router.hosts(group));
+  }
+}
+
+/** A change as clients get it. */
+export function renderChange({ context, version, lastSeq, status }: Change): object {
+  return { id: plainId(context), version, last_seq: lastSeq, status };
+}
+
+function placesIn(places: readonly Place[], groups: readonly number[]): GroupPlace[] {
+  return groups.map((group) => ({ group, place: places[group] ?? FROM_NOW }));
+}
+
+function isCurrent(answer: Answer<object>): boolean {
+  return answer.isCurrent;
+}
+
+/** The first `limit` changes of the groups in `order`. Each node may have found as many. */
+function merged(
+  before: Bookmark,
+  order: readonly number[],
+  { answers, limit }: { answers: ReadonlyMap<number, Answer<GroupPage>>; limit: number },
+): ChangesPage {
+  const places = [...before.places];
+  const changes: Change[] = [];
+  let nextGroup: number | null = null;
+  for (const group of order) {
+    const answer = answers.get(group);
+    if (answer === undefined) continue;
+    const taken = answer.changes.slice(0, limit - changes.length);
+    const isCut = taken.length < answer.changes.length;
+    changes.push(...taken.map(({ change }) => change));
+    const place = isCut ? taken.at(-1)?.place : answer.place;
+    // A listing that has not begun needs no place, which keeps the cursor short.
+    if (place !== undefined && place.listed !== '') places[group] = place;
+    if (!isCut && !answer.hasMore) continue;
+    // A listing is finished first. Changes may never end, so their group has had its turn.
+    const hasHadTurn = taken.length > 0 && places[group]?.listed === undefined;
+    nextGroup ??= hasHadTurn ? (group + 1) % GROUP_COUNT : group;
+  }
+  return {
+    changes,
+    bookmark: { ...before, places, nextGroup: nextGroup ?? before.nextGroup },
+    hasMore: nextGroup !== null,
+    isDelayed: order.some((group) => answers.get(group)?.isCurrent !== true),
+  };
+}
+
+/** For a node that does not answer, and for a replica that was replaced during the read. */
+function noAnswers(error: unknown): Answers<never> {
+  const isGone = error instanceof DamageError || error instanceof VoidRowsError;
+  if (isGone || error instanceof ApiError) return { groups: [] };
+  throw error;
+}
+
+function unreachable(): ApiError {
+  const message =
+    'This node cannot read the changes of its cluster now. Retry, or use another node.';
+  return new ApiError('raft_unavailable', message);
+}

@@ -1,0 +1,39 @@
+/**
+ * Decides what the feed of changes reports, and notes it: a header keeps the Raft index of its
+ * context's last change. `updatedAt` cannot serve, since it is stamped before the commit.
+ */
+import type { Command } from '../records/commands.ts';
+import { isVisible, POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
+import type { Outcome } from '../records/outcome.ts';
+import { headerWrite, type Rows } from '../records/tables.ts';
+import { isCoolingCommand } from './cooling.ts';
+
+interface AppliedEntry {
+  readonly command: Command;
+  readonly outcome: Outcome;
+  /** Of the encoded command. */
+  readonly format: number;
+  /** In the log of its group. */
+  readonly index: number;
+}
+
+/** Call it before the outcome is stored. */
+export function isChange(stored: Rows, command: Command, { header }: Outcome): boolean {
+  if (header === null || isCoolingCommand(command)) return false;
+  return isVisible(header) || isVisible(stored.header(command.context));
+}
+
+export function withChangeIndex(stored: Rows, entry: AppliedEntry): Outcome {
+  const { command, outcome, format, index } = entry;
+  const { context } = command;
+  if (outcome.header === null) return outcome;
+  const last = stored.header(context)?.changeIndex;
+  // Replicas of the previous release cannot decode the field.
+  if (last === undefined && format < POSITION_FORMAT) return outcome;
+  const changeIndex = isChange(stored, command, outcome) ? index : last;
+  if (changeIndex === undefined || changeIndex === outcome.header.changeIndex) return outcome;
+  const header: ContextHeader = { ...outcome.header, changeIndex };
+  const writes = outcome.writes.filter(({ table }) => table !== 'header');
+  writes.push(headerWrite(context, header));
+  return { ...outcome, writes, header };
+}

@@ -1,0 +1,195 @@
+/**
+ * The feed of changes as a stream. A stream reads pages until it has caught up, and then takes its
+ * changes from the batches of the node's tail. Whenever a batch does not continue its bookmark, as
+ * after a slow client or a snapshot, it reads pages again.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Shares } from '../access/index.ts';
+import { ApiError } from '../base/errors.ts';
+import type { ClientName } from '../base/fair-queue.ts';
+import { renderChange } from '../catalog/index.ts';
+import type { Bookmark, Change, Changes, ChangesPage, ChangesQuery } from '../catalog/index.ts';
+import { tenantOf } from '../contexts/index.ts';
+import { ChangeBatch, ChangeTail, type TailChange } from './change-tail.ts';
+import { encodeFrame } from './frames.ts';
+import { BUFFERED_BYTES_MAX, CloseCode, type Sink } from './sinks.ts';
+
+/** Between two reads of the tail. The changes of a context within this time come as one. */
+const BATCH_MS = 100;
+/** Before a page is read again for a group that is delayed. */
+const RETRY_MS = 1000;
+/** A quiet stream still gets cursors, so that its client resumes near the end. */
+const CURSOR_MS = 30_000;
+/** Streams end once no group could be read for so long. An election takes less. */
+const UNREADABLE_MS_MAX = 5000;
+/** About the CPU time of a page. */
+const PAGE_COST_MS = 10;
+
+export interface ChangeSource {
+  readonly changes: Pick<Changes, 'page' | 'live' | 'cursorOf'>;
+  readonly shares?: Pick<Shares, 'enter'>;
+  /** A fault of this program. */
+  readonly feedFailed: (error: unknown) => void;
+}
+
+/** A stream begins with a page, so that a request that cannot be served gets a status. */
+export interface ChangesOpening {
+  readonly query: ChangesQuery;
+  readonly client: ClientName;
+  readonly isReset: boolean;
+  readonly page: ChangesPage;
+}
+
+export class ChangeStreams {
+  readonly #source: ChangeSource;
+  readonly #streams = new Set<ChangeStream>();
+  #isFollowing = false;
+
+  constructor(source: ChangeSource) {
+    this.#source = source;
+  }
+
+  open(sink: Sink, opening: ChangesOpening): void {
+    const stream = new ChangeStream(this.#source, sink, opening);
+    this.#streams.add(stream);
+    sink.attach({
+      drained: () => stream.readPages(),
+      closed: () => {
+        stream.isOpen = false;
+        this.#streams.delete(stream);
+      },
+    });
+    stream.sendPage(opening.page, opening.isReset);
+    stream.readPages();
+    if (!this.#isFollowing) void this.#follow();
+  }
+
+  /** Call it once a second. */
+  tick(nowMs: number): void {
+    for (const { sink } of this.#streams) sink.tick(nowMs);
+  }
+
+  /** With 1012. */
+  closeAll(reason: string): void {
+    for (const stream of this.#streams) stream.end(reason);
+    this.#streams.clear();
+  }
+
+  async #follow(): Promise<void> {
+    this.#isFollowing = true;
+    const tail = new ChangeTail(this.#source.changes);
+    let readAtMs = performance.now();
+    while (this.#streams.size > 0) {
+      try {
+        const batch = await tail.next();
+        readAtMs = performance.now();
+        for (const stream of this.#streams) stream.take(batch);
+      } catch (error) {
+        if (!(error instanceof ApiError)) this.#source.feedFailed(error);
+        if (performance.now() - readAtMs > UNREADABLE_MS_MAX)
+          this.closeAll('this node cannot read the changes of its cluster');
+      }
+      await sleep(BATCH_MS, undefined, { ref: false });
+    }
+    this.#isFollowing = false;
+  }
+}
+
+class ChangeStream {
+  readonly sink: Sink;
+  isOpen = true;
+  readonly #source: ChangeSource;
+  readonly #query: ChangesQuery;
+  readonly #client: ClientName;
+  readonly #filter: (batch: ChangeBatch) => TailChange[];
+  /** Changed in place, because most batches have nothing for most streams. */
+  #bookmark: Omit<Bookmark, 'places' | 'completeAt'> & {
+    places: Bookmark['places'][number][];
+    completeAt: number;
+  };
+  /** There are changes that no batch will bring. */
+  #isBehind = false;
+  #isReading = false;
+  #retryAtMs = 0;
+  #cursorAtMs = 0;
+
+  constructor(source: ChangeSource, sink: Sink, { query, client, page }: ChangesOpening) {
+    this.sink = sink;
+    this.#source = source;
+    this.#query = query;
+    this.#client = client;
+    this.#filter = ChangeBatch.filterOf(query);
+    this.#bookmark = { ...page.bookmark, places: [...page.bookmark.places] };
+  }
+
+  get #isBusy(): boolean {
+    return this.#isReading || this.sink.bufferedBytes >= BUFFERED_BYTES_MAX;
+  }
+
+  sendPage({ changes, bookmark, hasMore, isDelayed }: ChangesPage, isReset = false): void {
+    this.#bookmark = { ...bookmark, places: [...bookmark.places] };
+    this.#isBehind = hasMore;
+    this.#retryAtMs = isDelayed && !hasMore ? performance.now() + RETRY_MS : 0;
+    this.#send(changes, { hasMore, isReset });
+  }
+
+  take(batch: ChangeBatch): void {
+    if (this.#isBusy) return;
+    const { places } = this.#bookmark;
+    const continues = ({ group, from }: { group: number; from: number }): boolean =>
+      places[group]?.listed === undefined && (places[group]?.index ?? -1) >= from;
+    const gaps = new Set(batch.groups.filter((live) => !continues(live)).map(({ group }) => group));
+    const changes = this.#filter(batch).filter(
+      ({ group, index }) => !gaps.has(group) && index > (places[group]?.index ?? -1),
+    );
+    for (const { group, to } of batch.groups) {
+      if (!gaps.has(group) && to > (places[group]?.index ?? -1)) places[group] = { index: to };
+    }
+    if (gaps.size > 0) this.#isBehind = true;
+    else this.#bookmark.completeAt = batch.completeAt ?? this.#bookmark.completeAt;
+    if (changes.length > 0 || performance.now() - this.#cursorAtMs > CURSOR_MS)
+      this.#send(changes, { hasMore: this.#isBehind, isReset: false });
+    this.readPages();
+  }
+
+  /** Until it has caught up, or its client has enough to read. */
+  readPages(): void {
+    if (!this.isOpen || !this.#isBehind || this.#isBusy || performance.now() < this.#retryAtMs)
+      return;
+    this.#isReading = true;
+    void this.#readPage().then(() => {
+      this.#isReading = false;
+      this.readPages();
+    });
+  }
+
+  end(reason: string): void {
+    this.isOpen = false;
+    this.sink.close(CloseCode.restart, reason);
+  }
+
+  async #readPage(): Promise<void> {
+    const { changes, shares, feedFailed } = this.#source;
+    try {
+      await shares?.enter(tenantOf(this.#query.prefix), 'long', { costMs: PAGE_COST_MS });
+      this.sendPage(await changes.page(this.#bookmark, this.#query, this.#client));
+    } catch (error) {
+      if (!(error instanceof ApiError)) feedFailed(error);
+      this.#retryAtMs = performance.now() + RETRY_MS;
+    }
+  }
+
+  #send(changes: readonly Change[], batch: { hasMore: boolean; isReset: boolean }): void {
+    const { encoding } = this.sink;
+    const out: Uint8Array[] = [];
+    const add = (frame: object): void =>
+      encodeFrame(out, encoding, Buffer.from(JSON.stringify(frame)), { version: 0, isLast: false });
+    if (batch.isReset) add({ type: 'reset' });
+    for (const change of changes) add({ type: 'changed', ...renderChange(change) });
+    const cursor = this.#source.changes.cursorOf(this.#bookmark, this.#query);
+    if (encoding === 'sse') out.push(Buffer.from(`id: ${cursor}\n`));
+    add({ type: 'cursor', cursor, has_more: batch.hasMore });
+    this.#cursorAtMs = performance.now();
+    this.sink.write(Buffer.concat(out));
+  }
+}

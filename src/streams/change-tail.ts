@@ -1,0 +1,72 @@
+/**
+ * The one read of new changes that all streams of the feed on a node share. It runs only while there
+ * is such a stream.
+ */
+import { GROUP_COUNT } from '../base/constants.ts';
+import { FROM_NOW, type Changes, type Followed, type LiveChange } from '../catalog/index.ts';
+import type { LiveGroup, Place } from '../catalog/index.ts';
+import { alternativesOf, tenantOf } from '../contexts/index.ts';
+
+/** A change, with its group. */
+export interface TailChange extends LiveChange {
+  readonly group: number;
+}
+
+/** What has changed since the batch before. */
+export class ChangeBatch {
+  /** Lacks the groups that no replica has answered for. */
+  readonly groups: readonly LiveGroup[];
+  /** The time before which all changes are in this batch or an earlier one; null if a group is delayed. */
+  readonly completeAt: number | null;
+  readonly #byTenant: ReadonlyMap<string, readonly TailChange[]>;
+  readonly #purgedByTenant: ReadonlyMap<string, readonly TailChange[]>;
+  readonly #byTerm = new Map<string, TailChange[]>();
+
+  constructor(groups: readonly LiveGroup[], completeAt: number | null) {
+    this.groups = groups;
+    this.completeAt = completeAt;
+    const all = groups.flatMap(({ group, changes }) => changes.map((one) => ({ ...one, group })));
+    const purged = all.filter(({ status }) => status === 'purged');
+    this.#byTenant = Map.groupBy(all, ({ context }) => tenantOf(context));
+    this.#purgedByTenant = Map.groupBy(purged, ({ context }) => tenantOf(context));
+    for (const change of all) {
+      for (const term of change.terms) {
+        const changes = this.#byTerm.get(term);
+        if (changes === undefined) this.#byTerm.set(term, [change]);
+        else changes.push(change);
+      }
+    }
+  }
+
+  /** Makes the filter of one reader. It examines only the changes that have the first term. */
+  static filterOf({ prefix, terms }: Followed): (batch: ChangeBatch) => TailChange[] {
+    const tenant = tenantOf(prefix);
+    const [first, ...others] = terms.map(alternativesOf);
+    const hasOthers = (change: TailChange): boolean =>
+      others.every((alternatives) => alternatives.some((term) => change.terms.includes(term)));
+    return (batch) => {
+      const all = batch.#byTenant.get(tenant);
+      if (all === undefined) return [];
+      const matching = first?.flatMap((term) => batch.#byTerm.get(term) ?? []).filter(hasOthers);
+      const purged = batch.#purgedByTenant.get(tenant) ?? [];
+      const found = matching === undefined ? all : [...new Set([...matching, ...purged])];
+      return found.filter(({ context }) => context.startsWith(prefix));
+    };
+  }
+}
+
+export class ChangeTail {
+  readonly #changes: Pick<Changes, 'live'>;
+  readonly #places: Place[] = Array.from({ length: GROUP_COUNT }, () => FROM_NOW);
+
+  constructor(changes: Pick<Changes, 'live'>) {
+    this.#changes = changes;
+  }
+
+  /** One call at a time. Throws ApiError raft_unavailable. */
+  async next(): Promise<ChangeBatch> {
+    const { groups, completeAt } = await this.#changes.live(this.#places);
+    for (const { group, to } of groups.values()) this.#places[group] = { index: to };
+    return new ChangeBatch([...groups.values()], completeAt);
+  }
+}
