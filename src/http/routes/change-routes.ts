@@ -62,6 +62,10 @@ export function mountChangeRoutes(api: Api, deps: ApiRouteDeps): void {
         ...LIST_FILTERS.user,
         description: 'Only contexts that this person owns or has written in.',
       },
+      access_token: {
+        type: 'string',
+        description: 'A token or JWT, for pages that cannot send a header.',
+      },
     },
     success: { 200: PAGE },
   });
