@@ -123,7 +123,9 @@ function withOwner(change: Change): Outcome {
   const writes = [...authors].flatMap((person) => noteAuthor(change, person, kindOf(person)));
   if (merged !== undefined && !authors.has(merged))
     writes.push(...authorRemoval(stored, command.context, merged));
-  const indexed = withAdded(outcome, writes);
+  // The feed reports only outcomes with a header, and the draft of a new author has none.
+  const isJoined = writes.some(({ table }) => table === 'metadata');
+  const indexed = withAdded(isJoined ? { ...outcome, header: change.header } : outcome, writes);
   const isStored = ownership === earlier && config.ownership !== undefined;
   return isStored ? indexed : withOwnership({ ...change, outcome: indexed }, ownership);
 }
