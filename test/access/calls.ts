@@ -119,6 +119,7 @@ export const CALLS: readonly Example[] = [
     ['read'],
     [
       ['listContexts', 'GET /contexts', 200],
+      ['listChanges', 'GET /changes?cursor=0', 200],
       ['sumCosts', 'GET /costs?by=context', 200],
       ['searchMessages', 'GET /search?q=hello', 409],
       ['searchRecent', 'GET /search/recent?q=hello', 200],

@@ -9,7 +9,7 @@ import { Erasure } from '../../src/jobs/erasure.ts';
 import { ExpiredRows } from '../../src/jobs/expired-rows.ts';
 import { Sweeper } from '../../src/jobs/sweeper.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
-import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, FACTS_FORMAT, type ArchiveErasure, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, COMMAND_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, FACTS_FORMAT, type ArchiveErasure, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { madeCall } from '../models/calls/made-call.ts';
@@ -255,7 +255,7 @@ describe('erasure', () => {
     t.mock.method(router, 'propose', async (...given: Parameters<typeof propose>) => {
       if (isRestored || decodeCommand(given[1])?.type !== 'purge_done') return propose(...given);
       await propose(...given);
-      await propose(GROUP, encodeCommand({ type: 'restore', context: 'c', source: 'a', run: 1, isFirst: true, rows: [{ table: 'keyed', key: 'k', value: Buffer.from(SECRET) }], last }), 'normal');
+      await propose(GROUP, encodeCommand({ type: 'restore', context: 'c', source: 'a', run: 1, isFirst: true, rows: [{ table: 'keyed', key: 'k', value: Buffer.from(SECRET) }], last }, COMMAND_FORMAT), 'normal');
       await leader.store.purge('c');
       isRestored = true;
       throw new ApiError('timeout', 'The answer was lost.');

@@ -5,7 +5,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
-import { COMMAND_FORMAT, encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, encodeCommand, setStamp, withChangeIndex, type Command, type Outcome, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
 import { archiveState, archiveStateWrite } from '../../src/contexts/records/index.ts';
 import { ContextCache, PackedContexts } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
@@ -43,6 +43,13 @@ class MemoryStorage {
   }
 }
 
+/** What a Machine stores, without its cache. All entries of these tests have the index 1. */
+class PlainRows extends MemoryRows {
+  protected override decided(command: Command, outcome: Outcome): Outcome {
+    return withChangeIndex(this, { command, outcome, format: this.format, index: 1 });
+  }
+}
+
 function machineWith(bytesMax?: number, packedBytesMax?: number): { readonly storage: MemoryStorage; readonly machine: Machine; readonly run: (command: Command) => unknown } {
   const storage = new MemoryStorage();
   const machine = new Machine(storage, (_, reason) => assert.fail(reason), new ContextCache(bytesMax, packedBytesMax));
@@ -69,7 +76,7 @@ const command: fc.Arbitrary<Command> = fc
 it('changes no answer and no row, whatever it evicts', () => {
   fc.assert(
     fc.property(fc.array(command, { maxLength: 60, size: 'max' }), fc.constantFrom([200_000, 0], [0, 0], [0, 30_000], [4000, 1024], [4000, 100_000]), (commands, sizes) => {
-      const plain = new MemoryRows();
+      const plain = new PlainRows();
       const { storage, machine, run } = machineWith(...sizes);
       for (const given of commands) {
         assert.deepEqual(run(given), plain.run(given, 0).reply);
@@ -98,7 +105,7 @@ it('pairs calls and replays keys as the rows say, across evictions, scans and ex
   const step = fc.oneof({ weight: 8, arbitrary: write }, { weight: 2, arbitrary: fc.constantFrom('evict' as const, 'scan' as const, 'scan' as const, 'wait' as const) });
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
-      const plain = new MemoryRows();
+      const plain = new PlainRows();
       const { storage, machine } = machineWith();
       let now = 0;
       for (const given of [put(), ...steps]) {

@@ -40,13 +40,19 @@ export class MemoryRows implements Rows {
   run(command: Command, stampMs = 1_700_000_000_000): Outcome {
     const bytes = encodeCommand(command, this.format);
     setStamp(bytes, stampMs);
-    const outcome = apply(this, stampOf(bytes), decodeCommand(bytes) ?? assert.fail('the command does not decode'), this.format);
+    const decoded = decodeCommand(bytes) ?? assert.fail('the command does not decode');
+    const outcome = this.decided(decoded, apply(this, stampOf(bytes), decoded, this.format));
     for (const { table, context, key, value } of outcome.writes) {
       if (value === null) this.stored.delete(`${table}|${context}|${key}`);
       else this.stored.set(`${table}|${context}|${key}`, Uint8Array.from(value));
     }
     this.applied(command, outcome);
     if (outcome.header !== null) assert.deepEqual(outcome.header, this.header(command.context));
+    return outcome;
+  }
+
+  /** The outcome to store. */
+  protected decided(_command: Command, outcome: Outcome): Outcome {
     return outcome;
   }
 
