@@ -6,9 +6,8 @@ import { GROUP_COUNT } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { plainId, POSITION_FORMAT } from '../../contexts/index.ts';
-import { DamageError, VoidRowsError } from '../../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
-import { ALL_GROUPS, type GroupRouter } from '../all-groups.ts';
+import { ALL_GROUPS } from '../all-groups.ts';
 import {
   bookmarkOf,
   cursorOf,
@@ -34,7 +33,6 @@ const PAGES = {
 };
 
 export interface ChangesOptions extends ReplicaParts {
-  readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'>;
   /** Whether the replica on this node has a leader. */
   readonly isLed: (group: number) => boolean;
@@ -244,10 +242,9 @@ function merged(
   };
 }
 
-/** For a node that does not answer, and for a replica that was replaced during the read. */
+/** For a node that does not answer, or is stopping. */
 function noAnswers(error: unknown): Answers<never> {
-  const isGone = error instanceof DamageError || error instanceof VoidRowsError;
-  if (isGone || error instanceof ApiError) return { groups: [] };
+  if (error instanceof ApiError) return { groups: [] };
   throw error;
 }
 

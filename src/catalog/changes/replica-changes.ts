@@ -11,7 +11,9 @@ import {
   tenantOf,
   type ContextStatus,
 } from '../../contexts/index.ts';
+import { DamageError, VoidRowsError } from '../../storage/index.ts';
 import { headerOf, keyPages, rowsOf, type Storage } from '../../storage/index.ts';
+import type { GroupRouter } from '../all-groups.ts';
 import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts';
 import type { GroupIndex } from '../indexes/group-index.ts';
 import type { IndexReader } from '../indexes/indexes.ts';
@@ -64,6 +66,7 @@ export interface ReplicaParts {
   readonly rows: ListedRows & Pick<Storage, 'keys'>;
   readonly indexes: Pick<IndexReader, 'update'>;
   readonly recent: RecentChanges;
+  readonly router: GroupRouter;
   readonly appliedIndex: (group: number) => number;
 }
 
@@ -81,6 +84,14 @@ interface Range extends GroupPlace {
   readonly recent: readonly Changed[] | null;
 }
 
+type PageQuery = Followed & { readonly limit: number };
+
+/** Contexts of all groups of a page so far. */
+interface Tally {
+  found: number;
+  examined: number;
+}
+
 type Candidate = Changed & { readonly mayBePurged: boolean };
 
 export class ReplicaChanges {
@@ -90,35 +101,21 @@ export class ReplicaChanges {
     this.#parts = parts;
   }
 
-  /** In the order of `wanted`. Leaves out a replica that is behind the reader, or lacks its indexes. */
-  async page(
-    wanted: readonly GroupPlace[],
-    query: Followed & { readonly limit: number },
-  ): Promise<GroupPage[]> {
+  /** In the order of `wanted`. Leaves out a replica that is behind the reader, lacks its indexes, or goes. */
+  async page(wanted: readonly GroupPlace[], query: PageQuery): Promise<GroupPage[]> {
     const ranges = wanted.flatMap((each) => this.#rangeOf(each) ?? []);
     const indexed = ranges.filter(({ recent }) => recent === null).map(({ group }) => group);
     const indexes = await this.#parts.indexes.update(indexed);
     const pages: GroupPage[] = [];
-    let [found, examined] = [0, 0];
+    const tally = { found: 0, examined: 0 };
     for (const range of ranges) {
-      const { group, recent, to } = range;
-      const index = indexes.get(group);
-      if (recent === null && index === undefined) continue;
-      const changes: GroupPage['changes'][number][] = [];
-      let { place } = range;
-      let hasMore = place.listed !== undefined || recent?.length !== 0;
-      const isFull = (): boolean => found >= query.limit || examined >= EXAMINED_MAX;
-      if (hasMore && !isFull()) {
-        for await (const step of this.#steps(range, index, query)) {
-          ({ place } = step);
-          examined++;
-          if (step.change !== null) changes.push({ change: step.change, place });
-          if (step.change !== null) found++;
-          if (isFull()) break;
-        }
-        hasMore = isFull();
+      const index = indexes.get(range.group);
+      if (range.recent === null && index === undefined) continue;
+      try {
+        pages.push(await this.#groupPage(range, index, { query, tally }));
+      } catch (error) {
+        if (!this.#isGone(range.group, error)) throw error;
       }
-      pages.push({ group, changes, place: hasMore ? place : { index: to }, hasMore });
     }
     return pages;
   }
@@ -132,14 +129,47 @@ export class ReplicaChanges {
       if (to < place.index) return;
       const from = Math.max(recent.knownFrom(group, to), place.index < 0 ? to : place.index);
       const changes: LiveChange[] = [];
-      for (const { context, index } of recent.after(group, from)) {
-        const terms = await this.#termsOf(group, context);
-        const change = this.#changeOf(group, context);
-        if (change !== null) changes.push({ ...change, index, terms });
+      try {
+        for (const { context, index } of recent.after(group, from)) {
+          const terms = await this.#termsOf(group, context);
+          const change = this.#changeOf(group, context);
+          if (change !== null) changes.push({ ...change, index, terms });
+        }
+        groups.push({ group, from, to, changes });
+      } catch (error) {
+        if (!this.#isGone(group, error)) throw error;
       }
-      groups.push({ group, from, to, changes });
     });
     return groups;
+  }
+
+  /** Whether a read has failed because the replica, or its indexes, went meanwhile. */
+  #isGone(group: number, error: unknown): boolean {
+    if (error instanceof DamageError || error instanceof VoidRowsError) return true;
+    return !this.#parts.router.hosts(group);
+  }
+
+  async #groupPage(
+    range: Range,
+    index: GroupIndex | undefined,
+    { query, tally }: { readonly query: PageQuery; readonly tally: Tally },
+  ): Promise<GroupPage> {
+    const { group, recent, to } = range;
+    const changes: GroupPage['changes'][number][] = [];
+    let { place } = range;
+    let hasMore = place.listed !== undefined || recent?.length !== 0;
+    const isFull = (): boolean => tally.found >= query.limit || tally.examined >= EXAMINED_MAX;
+    if (hasMore && !isFull()) {
+      for await (const step of this.#steps(range, index, query)) {
+        ({ place } = step);
+        tally.examined++;
+        if (step.change !== null) changes.push({ change: step.change, place });
+        if (step.change !== null) tally.found++;
+        if (isFull()) break;
+      }
+      hasMore = isFull();
+    }
+    return { group, changes, place: hasMore ? place : { index: to }, hasMore };
   }
 
   #rangeOf({ group, place: given }: GroupPlace): Range | null {
