@@ -67,6 +67,7 @@ describe('a cluster restored from one directory', () => {
 
   test('the directory of a killed node: all its data is kept, and empty nodes join', async () => {
     const [former, survivor, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
+    const { json: { cursor } } = await call(`${survivor.url}/v1/changes`);
     await Promise.all([former.kill('SIGKILL'), survivor.kill('SIGKILL')]);
     const { code, out, err } = await restore(survivor.dir);
     assert.deepEqual([code, err], [0, '']);
@@ -78,6 +79,8 @@ describe('a cluster restored from one directory', () => {
 
     await survivor.startReady({ FASTPACA_CLUSTER_SEED: `127.0.0.1:${survivor.port}` });
     await assertHas(survivor, ['one', 'two']);
+    const { json: feed } = await call(`${survivor.url}/v1/changes?cursor=${cursor}`);
+    assert.deepEqual([feed['reset'], (feed['changes'] as unknown[]).length], [true, CONTEXTS.length], 'a reader of the feed begins again');
     await append(survivor, 'three');
 
     // A node of the former cluster, which remembers the survivor as its member, and calls it.

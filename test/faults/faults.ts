@@ -260,6 +260,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/catalog/index-batch.test.ts',
     test: 'the sums count each call once, and lose those of a removed context',
   },
+  'unreported-purge': {
+    source: 'src/contexts/commands/change-index.ts',
+    from: 'isVisible(header) || isVisible(stored.header(command.context))',
+    to: 'isVisible(header)',
+    file: 'test/catalog/changes/kinds.test.ts',
+    test: 'every change in the life of a context is reported',
+  },
   'renew-for-milliseconds': {
     source: 'src/jobs/expiry.ts',
     from: 'ttlSeconds * 1000',

@@ -1,0 +1,123 @@
+/** Readers that keep a copy of the store from the feed alone. */
+import assert from 'node:assert/strict';
+import type { ChangesQuery } from '../../../src/catalog/index.ts';
+import { plainId } from '../../../src/contexts/index.ts';
+import { ChangeStreams } from '../../../src/streams/change-streams.ts';
+import { BUFFERED_BYTES_MAX, type Sink, type SinkOwner } from '../../../src/streams/sinks.ts';
+import type { Site } from './site.ts';
+
+export interface Report {
+  readonly version: number;
+  readonly status: string;
+}
+
+type Frame =
+  | ({ readonly type: 'changed'; readonly id: string } & Report)
+  | { readonly type: 'cursor'; readonly cursor: string }
+  | { readonly type: 'reset' };
+
+export interface Reader {
+  /** The last report of each plain id. */
+  readonly copy: ReadonlyMap<string, Report>;
+  /** Takes what the feed has for it now, or some of that. */
+  advance(): Promise<void>;
+}
+
+/** Changes its node with each page. */
+export class PageReader implements Reader {
+  readonly copy = new Map<string, Report>();
+  readonly #site: Site;
+  readonly #query: ChangesQuery;
+  #cursor: string | null;
+  #node: 0 | 1 = 0;
+
+  constructor(site: Site, query: ChangesQuery, cursor: string | null) {
+    this.#site = site;
+    this.#query = query;
+    this.#cursor = cursor;
+  }
+
+  async advance(): Promise<void> {
+    this.#node = this.#node === 0 ? 1 : 0;
+    const page = await this.#site.page(this.#cursor, this.#query, this.#node);
+    assert.ok(page.changes.length <= this.#query.limit && !page.isReset);
+    for (const { context, version, status } of page.changes) {
+      assert.ok(context.startsWith(this.#query.prefix), context);
+      this.copy.set(plainId(context), { version, status });
+    }
+    this.#cursor = page.cursor;
+  }
+}
+
+/** The connection of a stream, and its client. */
+export class StreamReader implements Reader, Sink {
+  readonly encoding = 'sse';
+  readonly copy = new Map<string, Report>();
+  bufferedBytes = 0;
+  cursor = '';
+  #owner: SinkOwner | null = null;
+
+  attach(owner: SinkOwner): void {
+    this.#owner = owner;
+  }
+
+  write(bytes: Buffer): void {
+    for (const [, json = ''] of bytes.toString().matchAll(/^data: (.*)$/gm)) {
+      const frame = JSON.parse(json) as Frame;
+      if (frame.type === 'cursor') this.cursor = frame.cursor;
+      if (frame.type === 'changed')
+        this.copy.set(frame.id, { version: frame.version, status: frame.status });
+    }
+  }
+
+  close(): void {
+    this.#owner?.closed();
+  }
+
+  tick(): void {}
+
+  /** The client stops reading. */
+  stall(): void {
+    this.bufferedBytes = BUFFERED_BYTES_MAX;
+  }
+
+  async advance(): Promise<void> {
+    if (this.bufferedBytes === 0) return;
+    this.bufferedBytes = 0;
+    this.#owner?.drained();
+  }
+}
+
+/** The streams of the first node. */
+export class Streams {
+  /** Faults of the program. */
+  readonly failures: unknown[] = [];
+  /** Reads of the tail that have ended. */
+  batches = 0;
+  readonly #site: Site;
+  readonly #streams: ChangeStreams;
+
+  constructor(site: Site) {
+    const [node] = site.nodes;
+    this.#site = site;
+    this.#streams = new ChangeStreams({
+      changes: {
+        page: (...read) => node.page(...read),
+        cursorOf: (...position) => node.cursorOf(...position),
+        live: (places) => node.live(places).finally(() => this.batches++),
+      },
+      feedFailed: (error) => this.failures.push(error),
+    });
+  }
+
+  async open(query: ChangesQuery, cursor: string | null): Promise<StreamReader> {
+    const reader = new StreamReader();
+    const page = await this.#site.page(cursor, query);
+    this.#streams.open(reader, { query, client: () => 'client', isReset: page.isReset, page });
+    return reader;
+  }
+
+  close(): void {
+    this.#streams.closeAll('the test has ended');
+  }
+}
