@@ -884,6 +884,23 @@ export interface components {
                 }[];
                 next_cursor: string | null;
             };
+            listChanges: {
+                changes: {
+                    id: string;
+                    version: number;
+                    /** 0 for a purged context. */
+                    last_seq: number;
+                    status: "active" | "tombstoned" | "purged";
+                }[];
+                /** Continues after this page, at any node. */
+                cursor: string;
+                /** The next page can be read at once. */
+                has_more: boolean;
+                /** The cursor was older than two days, or than a restore of the cluster. This is the first page of cursor=0. */
+                reset?: true;
+                /** Some Raft groups cannot be read now. Their changes come with later pages. */
+                delayed?: true;
+            };
             getAccess: {
                 via: "key" | "jwt" | "token" | "open";
                 /** Name of the key, or subject of the token. */

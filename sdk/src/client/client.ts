@@ -1,8 +1,10 @@
 /** The client: contexts by their ids, and the calls for several of them. */
+import { ChangesFeed } from './changes-feed.ts';
 import { Context, contextPath } from './context.ts';
 import { listQuery, metadataFilters, pages } from './pages.ts';
+import { Subscription } from './subscription.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsPage, ContextsQuery, DeleteOptions, Erased, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, Bill, BillQuery, CallOptions, ChangeBatch, ChangesOptions, ContextEntry, ContextInfo, ContextsPage, ContextsQuery, DeleteOptions, Erased, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 import { isUserId, USER_LENGTH_MAX } from './user-header.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
@@ -59,6 +61,11 @@ export class Client {
   /** One page of `contexts`, of up to `limit` entries. Pass its `next_cursor` as `cursor` for the next one, also in a later request. */
   async contextsPage({ signal, ...query }: ContextsQuery & { readonly cursor?: string | null | undefined } = {}): Promise<ContextsPage> {
     return this.#transport.send({ path: '/contexts', query: listQuery(query), signal });
+  }
+
+  /** Follows which contexts change, and resumes by itself. The first batch comes when the stream is open, even if it is empty. */
+  changes({ signal, ...options }: ChangesOptions = {}): Subscription<ChangeBatch> {
+    return new Subscription(this.#transport, new ChangesFeed(options), signal);
   }
 
   /** Searches the text of archived messages, best matches first. */

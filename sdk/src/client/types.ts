@@ -262,3 +262,21 @@ export interface StreamOptions extends CallOptions {
   /** `true`: also drafts, chunk by chunk. */
   readonly drafts?: boolean | undefined;
 }
+
+export interface ChangesOptions extends CallOptions, Filter, Pick<ContextsQuery, 'prefix' | 'user'> {
+  /** That of an earlier batch with the same filters. `'0'`: every context first. Default: changes from now on. */
+  readonly cursor?: string | null | undefined;
+}
+type Changed = AnswerOf<'listChanges'>['changes'][number];
+/** A context that has changed. Its last report counts: a restore may lower the version. */
+export interface Change extends Changed {}
+export interface ChangeBatch {
+  /** In no order, and maybe none. */
+  readonly changes: readonly Change[];
+  /** Continues after this batch, at any node. Store it after you have handled the changes. */
+  readonly cursor: string;
+  /** The cursor was too old, so the feed begins again with every context. Drop your copy before you apply `changes`. */
+  readonly reset: boolean;
+  /** The reader has not caught up yet. */
+  readonly has_more: boolean;
+}
