@@ -20,6 +20,7 @@ interface ErrorFacts {
 /** Refusals of a field, a parameter or a call that the node does not know. */
 const NOT_KNOWN = /^(Unknown field|The query parameter .* is not known|\S+ is not a known field|There is no \w+ at this path)/;
 const UPGRADE = ' If the name is right, the node is older than this client: upgrade the nodes first.';
+const NO_FEED = 'The node has no feed of changes, so it is older than this client: upgrade the nodes first. If they are up to date, check baseUrl.';
 
 /** A call that failed for good. The message says what is wrong and what to do. */
 export class FastpacaError extends Error {
@@ -71,7 +72,8 @@ export function refusal(response: Answer, text: string): FastpacaError {
     return new FastpacaError(message, { code: status >= 500 ? 'unreachable' : 'invalid_request', status, requestId, outcome: status >= 500 ? 'unknown' : 'not_applied' });
   }
   const { error, message, outcome, ...details } = body;
-  return new FastpacaError(message + (NOT_KNOWN.test(message) ? UPGRADE : ''), { code: error as ErrorCode, status, requestId, details, outcome: outcome === 'unknown' || error === 'internal' ? 'unknown' : 'not_applied' });
+  const lacksFeed = error === 'not_found' && /\/v1\/changes(\?|$)/.test(response.url);
+  return new FastpacaError(lacksFeed ? NO_FEED : message + (NOT_KNOWN.test(message) ? UPGRADE : ''), { code: error as ErrorCode, status, requestId, details, outcome: outcome === 'unknown' || error === 'internal' ? 'unknown' : 'not_applied' });
 }
 
 function parse(text: string): { readonly message: string; readonly [field: string]: unknown } | null {
