@@ -9,6 +9,7 @@ import { append } from './commands/append.ts';
 import { archive } from './commands/archive.ts';
 import { audit } from './commands/audit.ts';
 import { backupCommand } from './commands/backup.ts';
+import { changes } from './commands/changes.ts';
 import { cluster } from './commands/cluster.ts';
 import { compact } from './commands/compact.ts';
 import { costs } from './commands/costs.ts';
@@ -34,7 +35,7 @@ import { window } from './commands/window.ts';
 
 /** As in the help. Each function adds the command of its file. */
 const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>> = {
-  'Read conversations:': [ls, show, tail, window, why, search, costs],
+  'Read conversations:': [ls, show, tail, changes, window, why, search, costs],
   'Change conversations:': [append, compact, rm, undelete, erase, doctor],
   'Move conversations:': [exportCommand, importCommand],
   'Keys and tenants:': [whoami, key, token, tenants, eraseTenant],
