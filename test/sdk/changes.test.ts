@@ -81,10 +81,9 @@ test('the signal ends the feed, also if batches have arrived', async () => {
 
 test('a filter without a value is refused, as it would follow everybody', () => {
   const { client } = scripted();
-  // @ts-expect-error JavaScript can pass it.
-  assert.throws(() => client.changes({ user: undefined }), /The filter user is undefined/);
-  // @ts-expect-error JavaScript can pass it.
-  assert.throws(() => client.changes({ metadata: { app: null } }), /metadata\.app is null/);
+  const untyped = (options: object) => () => client.changes(options);
+  assert.throws(untyped({ user: undefined }), /The filter user is undefined/);
+  assert.throws(untyped({ metadata: { app: null } }), /metadata\.app is null/);
 });
 
 test('a node without the feed is named as too old', async () => {
