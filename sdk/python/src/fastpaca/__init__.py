@@ -9,13 +9,15 @@ from ._context import AsyncContext
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
 from ._stream import AsyncStream
-from ._types import ContextInfo, Frame, Message, Window
+from ._types import Change, ChangeBatch, ContextInfo, Frame, Message, Window
 
 __all__ = [
     "AsyncClient",
     "AsyncContext",
     "AsyncDraft",
     "AsyncStream",
+    "Change",
+    "ChangeBatch",
     "Client",
     "Context",
     "ContextInfo",

@@ -5,7 +5,8 @@ from __future__ import annotations
 
 import functools
 import ssl
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
+from types import EllipsisType
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 import httpx
@@ -17,7 +18,7 @@ from ._net import BlockingNet, Net, iterate, run
 from ._pools import Pools
 from ._stream import AsyncStream
 from ._transport import Key, Transport
-from ._types import Erasure, Frame
+from ._types import ChangeBatch, Erasure, Frame
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -202,6 +203,19 @@ class Client:
         """A conversation. Makes no call: the first append creates it, with these settings: ``budget``, ``trigger``,
         ``policy``, ``metadata``, ``model``, ``dialect``, ``ttl_seconds``."""
         return Context(self._inner.context(context_id, **settings))
+
+    def changes(
+        self,
+        *,
+        cursor: str | None = None,
+        user: str | EllipsisType = ...,
+        metadata: Mapping[str, str | int | float | bool] | None = None,
+        prefix: str | None = None,
+    ) -> Stream[ChangeBatch]:
+        """Reports which contexts change, in batches, also across restarts of the nodes. ``cursor``: ``"0"`` for every
+        context first, or that of the last batch that you have handled, with the same filters. By default the stream
+        begins with its first batch, which comes at once and may be empty. The filters work as in ``contexts``."""
+        return Stream(self._inner.changes(cursor=cursor, user=user, metadata=metadata, prefix=prefix))
 
     contexts = iterating(AsyncClient.contexts)
     contexts_page = blocking(AsyncClient.contexts_page)

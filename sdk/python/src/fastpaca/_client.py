@@ -15,8 +15,9 @@ from ._append import arguments, given, time_text
 from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
+from ._stream import AsyncStream, ChangeFeed
 from ._transport import Key, Repeat, Transport, segment
-from ._types import Access, Bill, ContextInfo, ContextsPage, Erasure, Recalled, SearchResult, Token
+from ._types import Access, Bill, ChangeBatch, ContextInfo, ContextsPage, Erasure, Recalled, SearchResult, Token
 
 PAGE_MAX = 1000
 """Entries of one page; more count as so many."""
@@ -146,6 +147,20 @@ class AsyncClient:
         query |= strict_filters(..., user=query.pop("user", ...))
         page: ContextsPage = await self._transport.send("GET", "/contexts", query=query)
         return page
+
+    def changes(
+        self,
+        *,
+        cursor: str | None = None,
+        user: str | EllipsisType = ...,
+        metadata: Mapping[str, str | int | float | bool] | None = None,
+        prefix: str | None = None,
+    ) -> AsyncStream[ChangeBatch]:
+        """Reports which contexts change, in batches, also across restarts of the nodes. ``cursor``: ``"0"`` for every
+        context first, or that of the last batch that you have handled, with the same filters. By default the stream
+        begins with its first batch, which comes at once and may be empty. The filters work as in ``contexts``."""
+        filters = {**strict_filters(..., user=user), **_metadata_filters(metadata or {}), "prefix": prefix}
+        return AsyncStream(self._transport, ChangeFeed(cursor, filters))
 
     def search(
         self,

@@ -10,6 +10,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from ._http import Answer
 from ._transport import Transport, backoff
+from ._types import Change, ChangeBatch
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -179,3 +180,37 @@ class ContextFeed:
             return []
         self._offsets[frame["draft"]] = offset + len(chunks)
         return [frame if known <= offset else {**frame, "offset": known, "chunks": chunks[known - offset :]}]
+
+
+class ChangeFeed:
+    """The stream of all contexts that match the filters, in whole batches."""
+
+    def __init__(self, cursor: str | None, filters: Mapping[str, Any]) -> None:
+        self.is_over = False
+        self._cursor = cursor
+        self._filters = filters
+        self._changes: list[Change] = []
+        self._is_reset = False
+
+    async def position(self) -> tuple[str, Mapping[str, Any]]:
+        # The next connection repeats a batch that was cut off before its cursor.
+        self._begin_batch()
+        return "/changes", {"cursor": self._cursor, **self._filters}
+
+    def take(self, event_id: str | None, data: str) -> list[ChangeBatch]:
+        frame = json.loads(data)
+        kind = frame.pop("type")
+        if kind == "reset":
+            self._is_reset = True
+        elif kind == "changed":
+            self._changes.append(frame)
+        elif kind == "cursor":
+            self._cursor = cursor = frame["cursor"]
+            batch = ChangeBatch(changes=self._changes, cursor=cursor, reset=self._is_reset, has_more=frame["has_more"])
+            self._begin_batch()
+            return [batch]
+        return []
+
+    def _begin_batch(self) -> None:
+        self._changes = []
+        self._is_reset = False

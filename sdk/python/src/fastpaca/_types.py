@@ -161,6 +161,24 @@ class ContextsPage(TypedDict):
     next_cursor: str | None
 
 
+class Change(TypedDict):
+    id: str
+    version: int
+    last_seq: int
+    """0 for a purged context."""
+    status: Literal["active", "tombstoned", "purged"]
+
+
+class ChangeBatch(TypedDict):
+    changes: list[Change]
+    cursor: str
+    """Continues after this batch, at any node, with the same filters."""
+    reset: bool
+    """The cursor was too old. Drop your copy: this batch and the next ones list every context."""
+    has_more: bool
+    """The stream has not caught up yet."""
+
+
 class Share(TypedDict):
     share: Literal["whole", "part", "none"]
     seqs: list[int]
