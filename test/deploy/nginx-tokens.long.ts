@@ -53,12 +53,14 @@ test('preflights and tokens pass, and no log has a token, also while the nodes a
   assert.match(await mcp.text(), /"name":"recall"/);
   assert.deepEqual(await ask(stream, EVENT_SOURCE), [200, '*']);
   assert.equal((await ask(`${stream}x`, EVENT_SOURCE))[0], 401);
+  const feed = `https://127.0.0.1:${port}/v1/changes?prefix=a&access_token=${token}`;
   const socket = new WebSocket(stream.replace('https', 'wss'), { rejectUnauthorized: false });
   await once(socket, 'open');
   socket.terminate();
 
   await node.kill('SIGKILL');
   assert.deepEqual(await ask(stream, EVENT_SOURCE), [200, '*'], 'an EventSource reconnects');
+  assert.deepEqual(await ask(feed, EVENT_SOURCE), [200, '*'], 'also that of the feed');
   await ask(`${context}/attachments/f?access_token=${token}`, { referer: stream });
   const log = (name: string): string => readFileSync(join(cluster.dir, name), 'utf8');
   await until('the last log line', () => /attachments\/f.* 502 /.test(log('access.log')));

@@ -73,13 +73,14 @@ test('timeouts exceed those of the server, POST is not repeated, and exports are
   const seconds = (name: string, block: string): number => Number(new RegExp(`${name} (\\d+)s;`).exec(block)?.[1]);
   const server = text.split('location ')[0] ?? '';
   assert.ok(seconds('proxy_read_timeout', server) * 1000 > Number(VARIABLES.FASTPACA_REQUEST_TIMEOUT_MS.defaultText), 'the node answers 503 with the outcome first');
-  const streams = location('~ /stream$');
+  const streams = location('~ (/stream|^/v1/changes)$');
   for (const name of ['proxy_read_timeout', 'proxy_send_timeout']) assert.ok(seconds(name, streams) * 1000 > 2 * CLIENT_HEARTBEAT.pingMs, name);
   // nginx takes the first expression that matches.
   const patterns = [...text.matchAll(/location ~ (\S+) \{/g)].map(([, pattern = '']) => pattern);
   const locationOf = (path: string): string => location(`~ ${patterns.find((pattern) => new RegExp(pattern).test(path))}`);
   const gateway = locationOf('/v1/responses');
   for (const path of ['/contexts/team/a/chat/completions', '/apps/shop/responses', '/messages', '/contexts/a/v1/messages', '/apps/shop/messages', '/apps/shop/v1/messages']) assert.equal(locationOf(`/v1${path}`), gateway, path);
+  for (const path of ['/v1/contexts/a/stream', '/v1/changes']) assert.equal(locationOf(path), streams, path);
   assert.equal(locationOf('/v1/contexts/a/messages'), location('~ /messages$'));
   assert.ok(seconds('proxy_read_timeout', gateway) * 1000 > Number(VARIABLES.FASTPACA_UPSTREAM_TIMEOUT_MS.defaultText) + 60_000);
   for (const block of [streams, gateway, location('~ /messages$')]) assert.match(block, /proxy_buffering off;/);
