@@ -26,7 +26,7 @@ export function call<T>(path: string, more: Omit<Call, 'path'> = {}): Promise<T>
 
 /** The header of the chosen tenant, if a request to this URL needs one. */
 export function tenantHeader(url: string): Record<string, string> {
-  return tenant.value !== '' && /\/v1\/(apps|contexts|conversations|costs|recall|search|tokens)\b/.test(url) ? { 'Fastpaca-Tenant': tenant.value } : {};
+  return tenant.value !== '' && /\/v1\/(apps|changes|contexts|conversations|costs|recall|search|tokens)\b/.test(url) ? { 'Fastpaca-Tenant': tenant.value } : {};
 }
 
 /** A GET with key and tenant, whose answer may be anything. Asks for the key if that is refused. */

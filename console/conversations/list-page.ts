@@ -10,13 +10,17 @@ import { SelectionCost } from '../costs/selection.ts';
 import { FAMILY, FamilyBar } from './family.ts';
 import { FirstSteps } from './first-steps.ts';
 import { rowOf, rowTable, type Row } from './list-rows.ts';
+import { useLiveList } from './live-list.ts';
 import { PersonBar } from '../people/bar.ts';
 import { byMetadata, linkToPerson, USER_ID } from '../people/link.ts';
 import { go, linkTo, linkWith, METADATA } from '../route.ts';
-import { entered, filterChip, More, problem, useFollowed, useLoaded, valueOf, Waiting, type Html } from '../ui.ts';
+import { entered, filterChip, More, problem, useFollowed, valueOf, Waiting, type Html } from '../ui.ts';
 
 const PAGE = 50;
-const REFRESH_MS = 5000;
+/** Pages that a reload reads. Later ones come again when the reader scrolls. */
+const RELOADED_PAGES_MAX = 4;
+/** A key has a list for each of its prefixes, and a browser only six connections to a host. */
+const FEEDS_MAX = 2;
 const SESSION = `${METADATA}session_id`;
 /** Subagents of one session that are listed with it. */
 const SUBAGENTS_MAX = 500;
@@ -48,10 +52,10 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
     <p class="controls"><${AppPicker} />${Object.entries(filters).filter(([name]) => ['order', 'rows', 'user'].includes(name) || name.startsWith(METADATA)).map(filterChip)}</p>
     ${user === undefined ? null : html`<${PersonBar} key=${user} user=${user} onErased=${() => setErasures((count) => count + 1)} />`}
     ${user === undefined && userId !== undefined ? html`<p class="ways"><a href=${linkToPerson(userId)}>All that this person owns or has written, with export and erasure</a></p>` : null}
-    ${prefixes.map((prefix) => html`<section key=${`${erasures} ${isSplit ? prefix : ''}`}>
+    ${prefixes.map((prefix, index) => html`<section key=${`${erasures} ${isSplit ? prefix : ''}`}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
       ${costOf(filters, prefix)}
-      <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} />
+      <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} hasFeed=${index < FEEDS_MAX} />
     </section>`)}
     ${ids.length === 0 ? null : html`<h2>Single conversations</h2><${Ids} ids=${ids} />`}
     ${prefixes.length + ids.length === 0 ? html`<p class="quiet" role="status">This key covers no id that begins like this.</p>` : null}`;
@@ -97,6 +101,7 @@ interface List {
   readonly isFolded: boolean;
   readonly rows: readonly Row[];
   readonly cursor: string | null;
+  readonly pages: number;
   /** Why the rest cannot be listed in this order. */
   readonly end?: string;
 }
@@ -127,44 +132,55 @@ async function firstOfFamily({ [FAMILY]: root, prefix = '', ...others }: Filters
   return contexts.filter(({ id, metadata }) => id === root && metadata['root_context'] !== root);
 }
 
-/** The list with its next page. */
-async function extended(list: List, signal?: AbortSignal): Promise<List> {
+/** The row of one context, if it matches. Its id is the first that begins so. */
+async function rowIn(query: Filters, id: string, signal: AbortSignal): Promise<Row | undefined> {
+  for (const filters of [query, ofSubagents(query)].filter((one) => one !== null)) {
+    const { contexts: [first] } = await call<Page>('/contexts', { query: { ...filters, prefix: id, order: 'id', include: 'preview', limit: 1 }, signal });
+    if (first?.id === id) return rowOf(first);
+  }
+  return undefined;
+}
+
+/** The list with its next `count` pages. */
+async function extended(list: List, signal: AbortSignal, count = 1): Promise<List> {
   try {
-    const query = { ...list.query, include: 'preview', limit: PAGE, cursor: list.cursor };
+    const query = { ...list.query, include: 'preview', limit: count * PAGE, cursor: list.cursor };
     const subagents = list.cursor === null ? ofSubagents(list.query) : null;
     const queries = subagents === null ? [query] : [query, { ...subagents, include: 'preview', limit: SUBAGENTS_MAX }];
     const pages = await Promise.all(queries.map((one) => call<Page>('/contexts', { query: one, signal })));
     const first = list.cursor === null ? await firstOfFamily(list.query, signal) : [];
     const added = await Promise.all([...first, ...pages.flatMap(({ contexts }) => contexts)].map(rowOf));
-    return { ...list, rows: [...list.rows, ...added], cursor: pages[0]?.next_cursor ?? null };
+    return { ...list, rows: [...list.rows, ...added], cursor: pages[0]?.next_cursor ?? null, pages: list.pages + count };
   } catch (error) {
     if (!(error instanceof FastpacaError) || error.path !== 'order') throw error;
     return { ...list, cursor: null, end: error.message };
   }
 }
 
-/** The first page is read again now and then, until there is a second. `isSplit`: other lists follow, which an endless one would hide. */
-function ContextList({ filters: chosen, scope, isSplit }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean }): Html {
+/** `isSplit`: other lists follow, which an endless one would hide. */
+function ContextList({ filters: chosen, scope, isSplit, hasFeed }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean; readonly hasFeed: boolean }): Html {
   const { status = statusOf(chosen), rows: shown, ...filters } = chosen;
   // Ids that begin alike are found by their order, however old they are.
   const order = filters['prefix'] ? 'id' : status === 'active' ? 'last_message_at' : 'updated_at';
   const query = { order, ...filters, ...(scope && { prefix: scope }), ...(status !== 'all' && { status }) };
   const key = JSON.stringify(query);
   const isFolded = shown !== 'all' && !(FAMILY in filters) && !('user' in filters);
-  const [longer, setLonger] = useState<List | null>(null);
-  useEffect(() => setLonger(null), [key, isFolded]);
-  const isLonger = JSON.stringify(longer?.query) === key;
-  const first = useLoaded((signal) => extended({ query, isFolded, rows: [], cursor: null }, signal), [key, isFolded, isLonger], isLonger ? null : REFRESH_MS);
-  const list = isLonger ? longer : first.data;
+  const live = useLiveList<List>({
+    prefix: hasFeed ? scope || (filters['prefix'] ?? '') : null,
+    first: (old, signal) => extended({ query, isFolded, rows: [], cursor: null, pages: 0 }, signal, Math.min(old?.pages || 1, RELOADED_PAGES_MAX)),
+    extended,
+    row: (id, signal) => rowIn(query, id, signal),
+  }, [key, isFolded, hasFeed]);
+  const list = live.data;
   // The rows of the last query stay until those of this one have come.
-  if (list === null || (first.error !== null && JSON.stringify(list.query) !== key)) return html`<${Waiting} ...${first} />`;
+  if (list === null || (live.error !== null && JSON.stringify(list.query) !== key)) return html`<${Waiting} ...${live} />`;
   const { rows, cursor, end } = list;
   const isFiltered = isSplit || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
   const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
   const root = list.query[FAMILY];
-  return html`${problem(first.error)}
+  return html`${problem(live.error)}
     ${root === undefined ? null : html`<${FamilyBar} key=${root} root=${root} listed=${rows} />`}
     ${rows.length > 0 ? rowTable(rows, { isFolded: list.isFolded, hasMore: cursor !== null }) : cursor === null && end === undefined ? none : null}
-    ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${() => extended(list).then(setLonger)} />`}
+    ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${live.more} />`}
     ${end === undefined ? null : html`<p class="notice" role="alert">${end} <a href=${linkWith({ order: 'id' })}>List by id</a></p>`}`;
 }

@@ -75,6 +75,21 @@ describe('the console with rights', () => {
   });
   after(() => browser?.stop());
 
+  test('the lists of a key with several prefixes follow their feeds', async () => {
+    const baseUrl = browser.cluster.node(0).url;
+    const acme = createClient({ baseUrl, apiKey: KEY, tenant: 'acme' });
+    await withKey(keyOf('support'), '', async (page) => {
+      await page.getByRole('link', { name: 'u-1 of acme' }).waitFor();
+      for (const id of ['t-new', 'u-new']) {
+        await acme.context(id).append([{ role: 'user', content: `Is ${id} live?` }]);
+        const link = page.getByRole('link', { name: `Is ${id} live?` });
+        await link.waitFor();
+        await acme.deleteContext(id, { purge: true });
+        await link.waitFor({ state: 'detached' });
+      }
+    });
+  });
+
   test('lists each prefix and id of a reader once', async () => {
     const flow = async (page: Page): Promise<void> => {
       for (const id of ['t-1', 'u-1']) await page.getByText(`user: ${id} of acme`).waitFor();

@@ -8,10 +8,12 @@ import { AIMessage } from '@langchain/core/messages';
 import { MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
 import type { Page } from 'playwright-core';
 import { createChatStore } from '../../sdk/src/ai-sdk.ts';
+import { createClient } from '../../sdk/src/index.ts';
 import { FastpacaSaver } from '../../sdk/src/langgraph.ts';
 import { startModel } from '../support/model/index.ts';
 import { until as untilTrue } from '../support/processes.ts';
 import { ConsoleBrowser, KEY, PHONE } from './setup.ts';
+import { setHidden } from './visibility.ts';
 
 const until = (condition: () => Promise<boolean>): Promise<void> => untilTrue(String(condition), condition, 15_000);
 
@@ -197,6 +199,96 @@ describe('conversations', () => {
       await page.getByRole('button', { name: 'Pause' }).waitFor();
       await browser.client.context('shop').append({ role: 'user', content: 'Back again' });
       await page.getByText('Back again').waitFor();
+    });
+  });
+});
+
+describe('the live list', () => {
+  const LINK = '#/conversations?tenant=live&metadata.team=a';
+  const client = createClient({ baseUrl: browser.cluster.node(0).url, apiKey: KEY, tenant: 'live' });
+  const write = (id: string, content = 'Hi'): Promise<unknown> => client.context(id, { metadata: { team: 'a' } }).append({ role: 'user', content });
+  const row = (page: Page, id: string) => page.locator('td.name code').getByText(id, { exact: true });
+  const first = (page: Page): Promise<string | null> => page.locator('td.name code').first().textContent();
+  const isFeed = ({ pathname }: URL): boolean => pathname === '/v1/changes';
+  before(async () => {
+    for (const id of ['old', 'older']) await write(id);
+    await Promise.all(Array.from({ length: CHATS }, (_, i) => write(`other-${i}`)));
+    for (const id of ['moved', 'purged']) await write(id);
+  });
+
+  test('shows what was written before its feed opened, drops rows, and has no feed while it is hidden', async () => {
+    await browser.inOneView('#/api', KEY, async (page) => {
+      const opening = Promise.withResolvers<void>();
+      await page.route(isFeed, (route) => opening.promise.then(() => route.continue()));
+      await page.goto(new URL(LINK, page.url()).href);
+      await row(page, 'moved').waitFor();
+      await write('early');
+      opening.resolve();
+      await row(page, 'early').waitFor();
+      await client.context('moved').update({ metadata: { team: 'b' } });
+      await row(page, 'moved').waitFor({ state: 'detached' });
+
+      const closed = page.waitForEvent('requestfailed', (request) => isFeed(new URL(request.url())));
+      await setHidden(page, true);
+      await closed;
+      await client.deleteContext('purged', { purge: true });
+      await setHidden(page, false);
+      await row(page, 'purged').waitFor({ state: 'detached' });
+    });
+  });
+
+  test('keeps its order under the pointer and while it is scrolled, where rows still change and go', async () => {
+    await browser.inOneView(LINK, KEY, async (page) => {
+      await row(page, 'other-30').waitFor();
+      const top = (await first(page)) ?? '';
+      await row(page, top).hover();
+      await write('new');
+      await write('other-30', 'In its place');
+      await page.getByText('user: In its place').waitFor();
+      assert.equal(await first(page), top);
+
+      await page.evaluate('scrollTo(0, document.body.scrollHeight)');
+      await page.mouse.move(0, 0);
+      await row(page, 'old').waitFor();
+      await client.context('old').update({ metadata: { team: 'b' } });
+      await client.context('older').update({ metadata: { team: 'a', title: 'Renamed' } });
+      await row(page, 'old').waitFor({ state: 'detached' });
+      await page.getByText('Renamed').waitFor();
+      assert.equal(await first(page), top);
+
+      await page.evaluate('scrollTo(0, 0)');
+      await row(page, 'new').waitFor();
+      assert.equal(await first(page), 'other-30');
+    });
+  });
+
+  test('lists nothing while the store is quiet, and once a second while it is busy', async () => {
+    await browser.inOneView(LINK, KEY, async (page) => {
+      await page.clock.install();
+      await page.reload();
+      await write('busy', 'Before');
+      await page.getByText('user: Before').waitFor();
+      await page.clock.pauseAt(Date.now() + 4000);
+      let listings = 0;
+      page.on('request', (request) => void (request.url().includes('/v1/contexts?') && listings++));
+      const seconds = async (count: number, each: () => Promise<unknown>): Promise<number> => {
+        listings = 0;
+        for (let i = 0; i < count * 4; i++) await each().then(() => page.clock.runFor(250));
+        return listings;
+      };
+      assert.ok((await seconds(4, () => write('busy'))) <= 5);
+      await until(async () => (await seconds(6, () => client.context('busy').info())) === 0);
+    });
+  });
+
+  test('stays current while the feed answers 503, as during an upgrade', async () => {
+    await browser.inOneView('#/api', KEY, async (page) => {
+      await page.route(isFeed, (route) => route.fulfill({ status: 503, json: { error: 'raft_unavailable', message: 'The cluster is being upgraded.' } }));
+      await page.goto(new URL(LINK, page.url()).href);
+      await row(page, 'other-30').waitFor();
+      await write('meanwhile');
+      await row(page, 'meanwhile').waitFor();
+      assert.equal(await page.getByRole('alert').count(), 0);
     });
   });
 });

@@ -1,0 +1,53 @@
+/** Follows the feed of changes for a list, while the tab is visible. */
+import { client } from '../api.ts';
+import { poll } from '../ui.ts';
+
+/** Before a feed that has failed is opened again, and between the reloads of a list without one. */
+export const RETRY_MS = 5000;
+
+export interface ListListener {
+  changed(id: string, isPurged: boolean): void;
+  /** Any context may have changed without a report. */
+  missed(): void;
+}
+
+/**
+ * Returns a function that ends it. The feed has no filter but the prefix, because a filtered one
+ * does not report the contexts that cease to match.
+ */
+export function followChanges(prefix: string, listener: ListListener): () => void {
+  let cursor: string | undefined;
+  const read = async (signal: AbortSignal): Promise<number> => {
+    try {
+      const query = { signal, ...(prefix && { prefix }), ...(cursor && { cursor }) };
+      for await (const batch of client.value.changes(query)) {
+        // After a reset every context would follow. A feed from now on costs less.
+        if (batch.reset) break;
+        // The list may be older than the feed's beginning.
+        if (cursor === undefined) listener.missed();
+        cursor = batch.cursor;
+        for (const { id, status } of batch.changes) listener.changed(id, status === 'purged');
+      }
+      cursor = undefined;
+      return 0;
+    } catch {
+      // The reload shows the error, unless only the feed fails, as during an upgrade.
+      if (!signal.aborted) {
+        cursor = undefined;
+        listener.missed();
+      }
+      return RETRY_MS;
+    }
+  };
+  let close: (() => void) | undefined;
+  const openIfVisible = (): void => {
+    close?.();
+    close = document.hidden ? undefined : poll(read);
+  };
+  openIfVisible();
+  document.addEventListener('visibilitychange', openIfVisible);
+  return () => {
+    document.removeEventListener('visibilitychange', openIfVisible);
+    close?.();
+  };
+}
