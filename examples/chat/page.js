@@ -1,10 +1,11 @@
 /** The page of the chat, in React. The server bundles it. */
 import { useStoredChat } from '@fastpaca/client/ai-sdk-react';
-import { createBrowserClient, createLiveStore, useConversation } from '@fastpaca/client/react';
+import { createBrowserClient, createLiveStore } from '@fastpaca/client/react';
 import { generateId } from 'ai';
 import htm from 'htm';
 import { createElement, Fragment, useEffect, useState } from 'react';
 import { createRoot } from 'react-dom/client';
+import { useChats } from './use-chats.js';
 
 async function post(path, value) {
   const response = await fetch(path, { method: 'POST', body: JSON.stringify(value) });
@@ -21,34 +22,36 @@ const html = htm.bind(createElement);
 const textOf = ({ parts }) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('');
 const UNFINISHED = { stopped: 'Stopped.', failed: 'The model failed.', interrupted: 'The answer broke off.' };
 
-const SIDEBAR = { metadata: { user_id: 'demo' }, order: 'last_message_at', limit: 20 };
+const PAGE = 20;
 const routeOf = (id, action) => `/api/chat/${encodeURIComponent(id)}/${action}`;
 const newChat = () => (location.hash = `chat-${generateId()}`);
-const unique = (chats) => [...new Map(chats.map((chat) => [chat.id, chat])).values()];
+
+/** The chats of `ids` in that order, then older ones. Newer ones are left out. */
+function inOrder(chats, ids) {
+  const older = chats.slice(chats.findLastIndex((chat) => ids.includes(chat.id)) + 1);
+  return [...ids.flatMap((id) => chats.filter((chat) => chat.id === id)), ...older];
+}
 
 function Sidebar({ id }) {
-  const [{ chats, cursor }, setList] = useState({ chats: [] });
-  // A new message moves its chat to the first page. Later pages stay.
-  const newest = useConversation(store, id).messages.at(-1)?.id;
-  useEffect(() => void client.contextsPage(SIDEBAR).then(({ contexts, next_cursor }) => setList((old) => (
-    { chats: unique([...contexts, ...old.chats]), cursor: old.cursor === undefined ? next_cursor : old.cursor }
-  )), console.error), [newest]);
-  const more = async () => {
-    const { contexts, next_cursor } = await client.contextsPage({ ...SIDEBAR, cursor });
-    setList((old) => ({ chats: unique([...old.chats, ...contexts]), cursor: next_cursor }));
-  };
+  const [size, setSize] = useState(PAGE);
+  // One more tells whether there are more.
+  const newest = useChats(client, size + 1);
+  // Under the pointer the chats keep their order, so that a click deletes the one that was meant.
+  const [order, setOrder] = useState([]);
+  const chats = inOrder(newest.slice(0, size), order);
   const remove = async (chat) => {
     await post(routeOf(chat.id, 'delete'));
-    setList((old) => ({ ...old, chats: old.chats.filter((each) => each.id !== chat.id) }));
     if (chat.id === id) newChat();
   };
   return html`<nav aria-label="Chats">
     <button id="new" onClick=${newChat}>New chat</button>
-    ${chats.map((chat) => html`<div key=${chat.id}>
-      <a href="#${chat.id}" aria-current=${chat.id === id ? 'page' : undefined}>${chat.metadata.title ?? chat.id}</a>
-      <button aria-label="Delete" onClick=${() => remove(chat)}>×</button>
-    </div>`)}
-    <button id="more" hidden=${!cursor} onClick=${more}>More</button>
+    <section onPointerEnter=${() => setOrder(chats.map((chat) => chat.id))} onPointerLeave=${() => setOrder([])}>
+      ${chats.map((chat) => html`<div key=${chat.id}>
+        <a href="#${chat.id}" aria-current=${chat.id === id ? 'page' : undefined}>${chat.metadata.title ?? chat.id}</a>
+        <button aria-label="Delete" onClick=${() => remove(chat)}>×</button>
+      </div>`)}
+    </section>
+    <button id="more" hidden=${newest.length <= size} onClick=${() => setSize(size + PAGE)}>More</button>
   </nav>`;
 }
 

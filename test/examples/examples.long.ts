@@ -7,6 +7,7 @@ import { promisify } from 'node:util';
 import type { Browser, Page } from 'playwright-core';
 import { createClient } from '../../sdk/src/index.ts';
 import { launchChromium } from '../support/chromium.ts';
+import { setHidden } from '../console/visibility.ts';
 import { freePort } from '../support/ports.ts';
 import { startCluster, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
@@ -98,6 +99,33 @@ describe('the example chat', () => {
     await other.goto(new URL('#chat-29', page.url()).href);
     await other.getByText('This chat was deleted.').waitFor({ timeout: 20_000 });
     await other.close();
+  });
+
+  test('the sidebar follows what others write, keeps its order under the pointer, and has no feed while it is hidden', async () => {
+    const client = createClient({ baseUrl: cluster.node(0).url });
+    const write = (title: string): Promise<unknown> => client.context(`chat-${title}`, { metadata: { user_id: 'demo', title } }).append({ role: 'user', content: 'Hi' });
+    const link = (name: string) => page.locator('nav').getByRole('link', { name, exact: true });
+    for (const title of ['given', 'erased']) await write(title);
+    await link('erased').hover();
+    await write('newer');
+    await client.context('chat-given').update({ metadata: { user_id: 'other' } });
+    await link('given').waitFor({ state: 'detached' });
+    assert.equal(await page.locator('nav a').first().textContent(), 'erased');
+    await page.hover('input');
+    await link('newer').waitFor();
+
+    const closed = page.waitForEvent('requestfailed', (request) => request.url().includes('/v1/changes'));
+    await setHidden(page, true);
+    await closed;
+    await client.deleteContext('chat-erased', { purge: true });
+    await setHidden(page, false);
+    await link('erased').waitFor({ state: 'detached' });
+
+    const upgraded = await browser.newPage();
+    await upgraded.route('**/v1/changes*', (route) => route.fulfill({ status: 503, headers: { 'access-control-allow-origin': '*' } }));
+    await upgraded.goto(page.url());
+    await upgraded.getByRole('link', { name: 'newer' }).waitFor();
+    await upgraded.close();
   });
 
   test('sends the model a summary of what is long ago, and fits a phone', async () => {
