@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises';
 import manifest from '../../package.json' with { type: 'json' };
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
-import { call, type NodeProcess } from '../support/processes.ts';
+import { call, type ClusterView, type NodeProcess } from '../support/processes.ts';
 import { failOver } from './failover.ts';
 import { viewOf, type Site } from './site.ts';
 
@@ -13,6 +13,8 @@ const GATHER_MS = 1500;
 /** A freeze lasts this many times as long as other faults. Calls may expire meanwhile. */
 const FREEZE_FACTOR = { least: 3, most: 8 };
 const FAILOVERS_IN_A_ROW = 8;
+/** A drain is cancelled when so many replicas have moved. A whole one would take minutes. */
+const DRAINED_GROUPS = 24;
 
 interface Plan extends Site {
   readonly victim: NodeProcess;
@@ -36,6 +38,26 @@ async function gatherAnswers({ assistant, balancer, journal, victim }: Plan): Pr
   await journal.sleep(GATHER_MS);
   balancer.preferred = null;
   journal.note(`GATHERED ${assistant.gathered} answers`);
+}
+
+/** Moves the victim's leaders and some of its replicas to other nodes, and back. */
+async function drain({ victim, journal }: Plan): Promise<void> {
+  const { name, url } = victim;
+  const path = `/v1/cluster/nodes/${name}/drain`;
+  const order = (method: string) =>
+    journal.until(`${method} ${path}`, async () => (await call(url + path, method)).status < 300);
+  const hosted = async (): Promise<number> => {
+    const { groups } = JSON.parse((await call(`${url}/v1/cluster`)).text) as ClusterView;
+    return groups.filter(({ replicas }) => replicas.includes(name)).length;
+  };
+  const before = await hosted();
+  await order('POST');
+  await journal.until(`replicas to leave ${name}`, async () => {
+    return (await hosted()) <= before - DRAINED_GROUPS;
+  });
+  await order('DELETE');
+  journal.note(`DRAINED from ${before} to ${await hosted()} groups`);
+  await journal.until(`replicas to return to ${name}`, async () => (await hosted()) >= before);
 }
 
 /** Each resolves when its cause has ended. */
@@ -139,10 +161,16 @@ const INJECT = {
     await flush.deliver();
   },
   failover: failOver,
+  drain,
 } satisfies Record<string, (plan: Plan) => Promise<void>>;
 
 export type Fault = keyof typeof INJECT;
 export const FAULTS = Object.keys(INJECT) as Fault[];
+
+/** Of three nodes, each has a replica of every group, so none can move. */
+export function faultsFor(nodeCount: number, kinds: Fault[]): Fault[] {
+  return kinds.filter((kind) => kind !== 'drain' || nodeCount > 3);
+}
 
 /**
  * Injects the upgrade first, then every other kind once in each turn, in the seed's order. So no

@@ -53,6 +53,11 @@ const CHECKS = [
     'chat stays in its context',
   ] as const),
 ];
+const FEED_CHECKS = [
+  ...(['change in a page', 'change in a stream', 'feed reader stays away'] as const),
+  ...(['feed reports each write', 'feed reports each deletion', 'feed reports an expiry'] as const),
+  ...(['feed reports a restore', 'feed waits for the upgrade', 'listing equals feed'] as const),
+];
 /** Commits that a failover must have lost, or it has tested little. */
 const LOSSES = [
   ...(['message lost', 'message lost that was due for a trim', 'edit or removal lost'] as const),
@@ -65,8 +70,12 @@ const FAILOVER_COURSES = [
   ...(['failover called off'] as const),
 ];
 const FAILOVERS = [...FAILOVER_COURSES, ...LOSSES, 'failover repaired' as const];
-const EVENTS = [...OPERATIONS, ...GATEWAY_OPERATIONS, ...FAILOVERS, ...CHECKS];
-const OPTIONAL = new Set<Event>(FAILOVER_COURSES);
+const EVENTS = [...OPERATIONS, ...GATEWAY_OPERATIONS, ...FAILOVERS, ...CHECKS, ...FEED_CHECKS];
+const OPTIONAL = new Set<Event>([
+  ...FAILOVER_COURSES,
+  'feed reports a restore',
+  'feed waits for the upgrade',
+]);
 export type Event = (typeof EVENTS)[number];
 export type Loss = (typeof LOSSES)[number];
 
@@ -178,6 +187,7 @@ export class Journal {
       [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
       [row('Failovers', 'Count'), '|---|--:|', ...FAILOVERS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
+      [row('Feed', 'Count'), '|---|--:|', ...FEED_CHECKS.map(counted)].join('\n'),
       `Faults waited for: ${this.#overdue.join(', ') || 'nothing'}.`,
     ].join('\n\n');
   }

@@ -15,7 +15,9 @@ import {
   checkSummary,
   readsOf,
 } from './checks.ts';
-import { injectFaults, type Fault } from './faults.ts';
+import { faultsFor, injectFaults, type Fault } from './faults.ts';
+import { FeedReader } from './feed-reader.ts';
+import { changeEveryWay } from './feed-workload.ts';
 import { AppProgram } from './gateway/app-program.ts';
 import { serveUsers } from './gateway/app-workload.ts';
 import { converse, STYLES } from './gateway/chat-workload.ts';
@@ -74,6 +76,17 @@ async function compareAtEnd(writer: Writer): Promise<void> {
   writer.journal.count('listing');
 }
 
+/** Starts the reader of a tenant's feed. That of the first tenant reads only pages. */
+function followFeed(feed: FeedReader, writers: Writer[], isOver: () => boolean): Promise<void> {
+  feed.hasStreams = feed.tenant !== TENANTS[0];
+  for (const writer of writers.filter(({ tenant }) => tenant === feed.tenant)) {
+    writer.feed = feed;
+    feed.names.add(writer.user);
+  }
+  void feed.journal.watch(feed.run(isOver));
+  return changeEveryWay(feed, isOver);
+}
+
 async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Round): Promise<void> {
   const { journal, nodes } = site;
   const main = faults.includes('upgrade') ? releasedServer(PREVIOUS_RELEASE) : undefined;
@@ -116,7 +129,7 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
       const reading = journal.watch(read(node, dice.pick(writers), dice));
       return Promise.race([reading, journal.sleep(250)]);
     });
-  await Promise.all([
+  const actions = [
     injectFaults(site, faults, newDice(), isDue).then(() => (isOver = true)),
     ...writers.map((writer) => write(writer, () => isOver)),
     ...inLostTime.map(({ writer, step }) => writeInLostTime(writer, step, () => isOver)),
@@ -128,10 +141,16 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
       return converse(program, style, () => isOver);
     }),
     serveUsers(new AppProgram(site, 'application', newDice()), () => isOver),
+  ];
+  const everybody = [...writers, ...inLostTime.map(({ writer }) => writer)];
+  const feeds = TENANTS.map((tenant) => new FeedReader(site, tenant, newDice()));
+  await Promise.all([
+    ...actions,
+    ...feeds.map((feed) => followFeed(feed, everybody, () => isOver)),
   ]);
 
-  for (const writer of writers) await compareAtEnd(writer);
-  for (const { writer } of inLostTime) await compareAtEnd(writer);
+  for (const writer of everybody) await compareAtEnd(writer);
+  await Promise.all(feeds.map((feed) => feed.compareWithListing()));
   await checkFiles(site);
   await awaitArchiveJobs(site);
   for (const { url } of nodes) await history.check(url);
@@ -144,7 +163,8 @@ export async function runRound(round: Round, signal: AbortSignal) {
   const site = await createSite(3 + (seed % 3), seed);
   const { journal, nodes, cluster } = site;
   signal.addEventListener('abort', () => journal.fail('the round was interrupted'));
-  await Promise.race([once(journal.ended.signal, 'abort'), journal.watch(run(site, round))]);
+  const running = run(site, { ...round, faults: faultsFor(nodes.length, faults) });
+  await Promise.race([once(journal.ended.signal, 'abort'), journal.watch(running)]);
   await site.close();
   const kept = `Logs, disks and history.log are in ${cluster.dir}`;
   const report = [

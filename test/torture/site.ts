@@ -48,10 +48,14 @@ export async function createSite(count: number, seed: number) {
   const DATABASE_URL = `postgres://postgres@${host}/postgres?sslmode=disable`;
   for (const node of nodes) Object.assign(node.env, { DATABASE_URL }, disk.env(node));
   const stopped = new Set<NodeProcess>();
+  /** Nodes that were last started on the previous release. */
+  const outdated = new Set<NodeProcess>();
 
   function start(node: NodeProcess, main?: string): void {
     journal.ended.signal.throwIfAborted();
     stopped.delete(node);
+    if (main === undefined) outdated.delete(node);
+    else outdated.add(node);
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
     // The previous release does not know this setting.
     const grace = main === undefined && { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
@@ -90,7 +94,7 @@ export async function createSite(count: number, seed: number) {
   const query = (text: string, ...values: unknown[]) => database.query(text, values);
   // Calm ends with a fault, and returns when the cluster has recovered from it.
   const phase = { isCalm: true, isFailoverNear: false };
-  const parts = { cluster, nodes, database, disk, network, archive, journal, phase };
+  const parts = { cluster, nodes, database, disk, network, archive, journal, phase, outdated };
   const gateway = { assistant, balancer: new Balancer(nodes) };
   return { ...parts, ...gateway, markers, start, stop, recovered, query, close };
 }

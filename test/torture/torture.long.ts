@@ -1,14 +1,15 @@
 /** Two minutes of the campaign. On a slow machine it goes on until everything has occurred. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FAULTS } from './faults.ts';
+import { FAULTS, faultsFor } from './faults.ts';
 import { runRound } from './round.ts';
 
 test('a round with every fault, operation and check ends without a violation', async (t) => {
-  const round = { seed: 3, minutes: 2, extraMinutes: 6, faults: FAULTS };
+  // This seed has three nodes.
+  const round = { seed: 3, minutes: 2, extraMinutes: 6, faults: faultsFor(3, FAULTS) };
   const { journal, report } = await runRound(round, t.signal);
   t.diagnostic(report);
   assert.equal(journal.violation, null);
-  const absent = FAULTS.filter((kind) => !journal.faults.has(kind));
+  const absent = round.faults.filter((kind) => !journal.faults.has(kind));
   assert.deepEqual([...absent, ...journal.missing], []);
 });

@@ -12,6 +12,7 @@ import {
   checkSummary,
 } from './checks.ts';
 import { becomesCold, editWhileCooling, eraseInCold, eraseWhileCooling } from './cold.ts';
+import type { Change } from './feed-reader.ts';
 import type { Event } from './journal.ts';
 import { hasVersion, passagesIn, type Conversation } from './model.ts';
 import type { Writer } from './writer.ts';
@@ -108,6 +109,10 @@ async function restore(writer: Writer, chat: Conversation): Promise<void> {
   assert.ok(restored, `${chat.name} is restored at v${json['version']}, which it was not saved at`);
   chat.propose({ ...restored, skipTo });
   chat.acknowledge();
+  if (writer.feed?.isPresent) {
+    await writer.feed.awaitChange('restore', chat.id, json as Change);
+    journal.count('feed reports a restore');
+  }
   await checkArchive(writer, chat);
   if (erasure.isHeld()) journal.count('erasure arrives after a restore');
   await erasure.deliver();

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { checkContext, checkFile, checkRead } from './checks.ts';
 import { Client, type Request } from './client.ts';
+import type { FeedReader } from './feed-reader.ts';
 import { Follower } from './follower.ts';
 import type { Marker } from './markers.ts';
 import { Conversation, EMPTY, hasVersion, showsLog } from './model.ts';
@@ -20,6 +21,8 @@ const mayHaveReplacement = ({ state }: Conversation) => state.stored.some(({ seq
 
 export class Writer extends Client {
   user = '';
+  /** The reader of the tenant's feed. */
+  feed: FeedReader | undefined;
   readonly followers = new Map<Conversation, Follower>();
 
   marker({ state }: Conversation, hasFile = false): Marker {
