@@ -13,7 +13,7 @@ const GATHER_MS = 1500;
 /** A freeze lasts this many times as long as other faults. Calls may expire meanwhile. */
 const FREEZE_FACTOR = { least: 3, most: 8 };
 const FAILOVERS_IN_A_ROW = 8;
-/** A drain is cancelled when so many replicas have moved. A whole one would take minutes. */
+/** A drain is cancelled when so many replicas have begun to move. A whole one is too slow. */
 const DRAINED_GROUPS = 24;
 
 interface Plan extends Site {

@@ -13,6 +13,7 @@ const POLL_MS = 1000;
 const TTL_SECONDS = 3;
 
 const message = { role: 'user', parts: [{ type: 'text', text: 'hello' }] };
+const edited = { role: 'user', parts: [{ type: 'text', text: 'goodbye' }] };
 const imported = { created_at: '2020-01-01T00:00:00Z', updated_at: '2020-01-02T00:00:00Z' };
 
 /** One conversation. Its `doubts` tell whether a request may have been applied twice. */
@@ -75,7 +76,7 @@ const writes: Course = async function* (feed) {
   yield probe.change('creation', ['PUT', path, {}]);
   yield probe.change('import', ['POST', `${path}/messages`, { messages, imported }, 'import']);
   yield probe.change('append', ['POST', `${path}/messages`, { message }, 'append']);
-  yield probe.change('edit', ['PUT', `${path}/messages/1`, { message }]);
+  yield probe.change('edit', ['PUT', `${path}/messages/1`, { message: edited }]);
   yield probe.change('removal', ['DELETE', `${path}/messages/2`]);
   yield probe.change('rewind', ['POST', `${path}/rewind`, { to_seq: 3 }, 'rewind']);
   const compaction = { replacement: [message], if_version: probe.version };
@@ -117,7 +118,8 @@ export async function changeEveryWay(feed: FeedReader, isOver: () => boolean): P
   const repeat = async (course: Course): Promise<void> => {
     for (let dueAt = 0; !isOver(); await journal.sleep(200)) {
       if (!feed.hasBegun || performance.now() < dueAt) continue;
-      for await (const _ of course(feed, isOver)) if (isOver()) return;
+      const steps = course(feed, isOver);
+      while (!(await steps.next()).done) if (isOver()) return;
       dueAt = performance.now() + REST_MS;
     }
   };
