@@ -1,4 +1,4 @@
-/** One node on a data directory that a benchmark fills, copies and measures. Linux only. */
+/** Nodes on data directories that a benchmark fills, copies and measures. Linux only. */
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
@@ -21,16 +21,23 @@ interface NodeOptions extends Omit<SubjectOptions, 'nodes'> {
   readonly root: string;
 }
 
-export async function withNode<T>(
+export function withNode<T>(
   options: NodeOptions,
   work: (node: RunningSubject) => Promise<T>,
 ): Promise<T> {
-  const node = await fastpaca('fastpaca', options.root).start({ ...options, nodes: 1 });
-  if (node === null) throw new Error(`${options.root} has no server`);
+  return withNodes({ ...options, nodes: 1 }, work);
+}
+
+export async function withNodes<T>(
+  options: NodeOptions & SubjectOptions,
+  work: (nodes: RunningSubject) => Promise<T>,
+): Promise<T> {
+  const nodes = await fastpaca('fastpaca', options.root).start(options);
+  if (nodes === null) throw new Error(`${options.root} has no server`);
   try {
-    return await work(node);
+    return await work(nodes);
   } finally {
-    await node.stop();
+    await nodes.stop();
   }
 }
 

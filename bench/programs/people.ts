@@ -3,32 +3,23 @@
  * stay up and are asked in turns, so that they share the machine's noise. Linux only.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { inTurns } from '../../src/base/in-turns.ts';
-import { call, until } from '../../test/support/processes.ts';
-import { atLeast, flag, listOf, whole } from '../flags.ts';
+import { call } from '../../test/support/processes.ts';
+import { flag, whole } from '../flags.ts';
 import { timed } from '../load/latencies.ts';
-import { withNode } from '../measure/data-directory.ts';
-import { startProgram, temporary } from '../program.ts';
+import { startProgram } from '../program.ts';
 import { median } from '../report/summary.ts';
 import { printHead, printRow } from '../report/table.ts';
-import { HERE } from '../subjects/fastpaca.ts';
-import { CONVERSATIONS_PER_USER, fillYear } from '../year/fill.ts';
+import { CONVERSATIONS_PER_USER } from '../year/fill.ts';
+import { PEOPLE, personOf, SIZES, withYears } from '../year/stores.ts';
 
-const PEOPLE = 20;
 /** Each of the people has written in all of them. */
 const ROOMS = 10;
 const WARMUP_ROUNDS = 3;
-const BUILD_MS = 900_000;
 const ORDERS = ['id', 'updated_at'];
 
 const { contexts: sizes, rounds } = startProgram('people', {
-  contexts: flag(
-    listOf(atLeast(PEOPLE * CONVERSATIONS_PER_USER)),
-    '20000,200000',
-    'stored conversations',
-  ),
+  contexts: SIZES,
   rounds: flag(whole, '10', `measured listings for each of ${PEOPLE} people, in each order`),
 });
 
@@ -36,11 +27,6 @@ interface Store {
   readonly size: number;
   readonly url: string;
   readonly times: Map<string, number[]>;
-}
-
-/** The people are spread over the year. */
-function personOf({ size }: Store, index: number): string {
-  return `u-${index * Math.floor(size / CONVERSATIONS_PER_USER / PEOPLE)}`;
 }
 
 async function writeInRooms(store: Store): Promise<void> {
@@ -79,23 +65,10 @@ async function measure(stores: readonly Store[]): Promise<void> {
   }
 }
 
-/** Adds a store of the next size, and measures once all are up. */
-async function run(root: string, stores: readonly Store[]): Promise<void> {
-  const size = sizes[stores.length];
-  if (size === undefined) return measure(stores);
-  const directory = mkdtempSync(join(root, 'store-'));
-  const env = { FASTPACA_LOG_LEVEL: 'info' };
-  const options = { root: HERE, directory, env, profileDirectory: null };
-  await withNode(options, async () => undefined);
-  await fillYear(join(directory, 'node-1'), size, 'cold');
-  await withNode(options, async ({ urls: [url = ''] }) => {
-    const store: Store = { size, url, times: new Map(ORDERS.map((order) => [order, []])) };
-    await writeInRooms(store);
-    const log = () => readFileSync(join(directory, 'node-1.log'), 'utf8');
-    await until('the indexes', () => log().includes('indexes_built'), BUILD_MS);
-    console.error(`${process.uptime().toFixed(0)} s: ${size} conversations are stored and indexed`);
-    await run(root, [...stores, store]);
+await withYears({ sizes, nodes: 1 }, async (years) => {
+  const stores = years.map(({ size, urls: [url = ''] }): Store => {
+    return { size, url, times: new Map(ORDERS.map((order) => [order, []])) };
   });
-}
-
-await run(temporary(), []);
+  for (const store of stores) await writeInRooms(store);
+  await measure(stores);
+});

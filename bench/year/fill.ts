@@ -14,6 +14,8 @@ const APPS = ['shop', 'shop', 'shop', 'desk'];
 export const CONVERSATIONS_PER_USER = 50;
 /** No image has it: these conversations can be listed and billed, but not read. */
 const COLD = { phase: 'cold', image: 1, digest: 'x'.repeat(43), pagesBack: 0 } as const;
+/** The feed's list has each conversation, but before any cursor: a log begins with this index. */
+const CHANGE_INDEX = 1;
 
 /** `released`: hot conversations as 0.1.0 wrote them. */
 type Kind = 'cold' | 'released';
@@ -32,7 +34,8 @@ function conversationAt(ms: number, kind: Kind): { header: ContextHeader; rows: 
   const commands = [put(), append([user()]), append([user()]), put({ model: 'gpt-4o' }), call];
   const rows = commands.flatMap((command) => state.run(command, ms).writes);
   if (kind === 'released') return { header: state.head, rows };
-  return { header: { ...state.head, cold: COLD }, rows: packedCallsWrites(state, 'c') };
+  const header = { ...state.head, cold: COLD, changeIndex: CHANGE_INDEX };
+  return { header, rows: packedCallsWrites(state, 'c') };
 }
 
 /** Leaves the directory without indexes. */
