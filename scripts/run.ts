@@ -18,6 +18,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'archive',
       'archiving',
       'bill',
+      'changes',
       'console',
       'cost',
       'cpu',

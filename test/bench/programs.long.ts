@@ -22,6 +22,8 @@ const RUNS: Readonly<Record<string, RegExp>> = {
   'archiving --nodes 1 --contexts 20 --runs 1 --seconds 0.5 --warmup 0.1':
     /backlog \| this \| \d[^]*without an archive \| \d/,
   'bill --conversations 4': /equal the ledger/,
+  'changes --readers 3 --rate 20 --seconds 0.5 --warmup 0.1 --contexts 1000 --rounds 1':
+    /3 of one person each \| 10( \| [\d.,]+){7} \|\n[^]*(.+, ms \| \d.+\n){5}/,
   'console --conversations 2 --messages 2': /the conversation: \d+ ms/,
   'cost chats.jsonl --budget 4000 --kept 1000': /\| The newest that fit \| \d/,
   'erasure --conversations 60 --users 1 --warmup 0.1 --skip-restore': /beside appends: \d/,
