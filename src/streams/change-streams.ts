@@ -22,11 +22,13 @@ const RETRY_MS = 1000;
 const CURSOR_MS = 30_000;
 /** Streams end once no group could be read for so long. An election takes less. */
 const UNREADABLE_MS_MAX = 5000;
+/** Batches that wait for a stream's page. After a longer page, it reads another. */
+const WAITING_BATCHES_MAX = 50;
 /** About the CPU time of a page. */
 const PAGE_COST_MS = 10;
 
 export interface ChangeSource {
-  readonly changes: Pick<Changes, 'page' | 'live' | 'cursorOf'>;
+  readonly changes: Pick<Changes, 'page' | 'live' | 'cursorOf' | 'isOutdated'>;
   readonly shares?: Pick<Shares, 'enter'>;
   /** A fault of this program. */
   readonly feedFailed: (error: unknown) => void;
@@ -109,7 +111,11 @@ class ChangeStream {
   };
   /** There are changes that no batch will bring. */
   #isBehind = false;
-  #isReading = false;
+  #isDelayed = false;
+  /** The batches that have come during a page; null while none is read. */
+  #waiting: ChangeBatch[] | null = null;
+  /** `has_more` of the last cursor frame. */
+  #hadMore = false;
   #retryAtMs = 0;
   #cursorAtMs = 0;
 
@@ -122,19 +128,54 @@ class ChangeStream {
     this.#bookmark = { ...page.bookmark, places: [...page.bookmark.places] };
   }
 
-  get #isBusy(): boolean {
-    return this.#isReading || this.sink.bufferedBytes >= BUFFERED_BYTES_MAX;
+  get #isFull(): boolean {
+    return this.sink.bufferedBytes >= BUFFERED_BYTES_MAX;
+  }
+
+  get #hasMore(): boolean {
+    return this.#isBehind || this.#isDelayed;
   }
 
   sendPage({ changes, bookmark, hasMore, isDelayed }: ChangesPage, isReset = false): void {
     this.#bookmark = { ...bookmark, places: [...bookmark.places] };
     this.#isBehind = hasMore;
+    this.#isDelayed = isDelayed;
     this.#retryAtMs = isDelayed && !hasMore ? performance.now() + RETRY_MS : 0;
-    this.#send(changes, { hasMore, isReset });
+    this.#send(changes, isReset);
   }
 
   take(batch: ChangeBatch): void {
-    if (this.#isBusy) return;
+    if (this.#waiting === null) {
+      this.#sendBatch(batch);
+      this.readPages();
+    } else if (this.#waiting.length < WAITING_BATCHES_MAX) {
+      this.#waiting.push(batch);
+    }
+  }
+
+  /** Until it has caught up, or its client has enough to read. */
+  readPages(): void {
+    if (!this.isOpen || !this.#isBehind || this.#waiting !== null || this.#isFull) return;
+    if (performance.now() < this.#retryAtMs) return;
+    // The client's next request gets the reset.
+    if (this.#source.changes.isOutdated(this.#bookmark)) return this.end('the cursor is too old');
+    const waiting: ChangeBatch[] = [];
+    this.#waiting = waiting;
+    void this.#readPage().then(() => {
+      this.#waiting = null;
+      for (const batch of waiting) if (!this.#isBehind) this.#sendBatch(batch);
+      this.readPages();
+    });
+  }
+
+  end(reason: string): void {
+    this.isOpen = false;
+    this.sink.close(CloseCode.restart, reason);
+  }
+
+  /** A batch that is skipped leaves a gap before the next. */
+  #sendBatch(batch: ChangeBatch): void {
+    if (this.#isFull) return;
     const { places } = this.#bookmark;
     const continues = ({ group, from }: { group: number; from: number }): boolean =>
       places[group]?.listed === undefined && (places[group]?.index ?? -1) >= from;
@@ -147,25 +188,9 @@ class ChangeStream {
     }
     if (gaps.size > 0) this.#isBehind = true;
     else this.#bookmark.completeAt = batch.completeAt ?? this.#bookmark.completeAt;
-    if (changes.length > 0 || performance.now() - this.#cursorAtMs > CURSOR_MS)
-      this.#send(changes, { hasMore: this.#isBehind, isReset: false });
-    this.readPages();
-  }
-
-  /** Until it has caught up, or its client has enough to read. */
-  readPages(): void {
-    if (!this.isOpen || !this.#isBehind || this.#isBusy || performance.now() < this.#retryAtMs)
-      return;
-    this.#isReading = true;
-    void this.#readPage().then(() => {
-      this.#isReading = false;
-      this.readPages();
-    });
-  }
-
-  end(reason: string): void {
-    this.isOpen = false;
-    this.sink.close(CloseCode.restart, reason);
+    this.#isDelayed = batch.completeAt === null;
+    const isCursorDue = performance.now() - this.#cursorAtMs > CURSOR_MS;
+    if (changes.length > 0 || isCursorDue || (this.#hadMore && !this.#hasMore)) this.#send(changes);
   }
 
   async #readPage(): Promise<void> {
@@ -179,16 +204,17 @@ class ChangeStream {
     }
   }
 
-  #send(changes: readonly Change[], batch: { hasMore: boolean; isReset: boolean }): void {
+  #send(changes: readonly Change[], isReset = false): void {
     const { encoding } = this.sink;
     const out: Uint8Array[] = [];
     const add = (frame: object): void =>
       encodeFrame(out, encoding, Buffer.from(JSON.stringify(frame)), { version: 0, isLast: false });
-    if (batch.isReset) add({ type: 'reset' });
+    if (isReset) add({ type: 'reset' });
     for (const change of changes) add({ type: 'changed', ...renderChange(change) });
     const cursor = this.#source.changes.cursorOf(this.#bookmark, this.#query);
     if (encoding === 'sse') out.push(Buffer.from(`id: ${cursor}\n`));
-    add({ type: 'cursor', cursor, has_more: batch.hasMore });
+    add({ type: 'cursor', cursor, has_more: this.#hasMore });
+    this.#hadMore = this.#hasMore;
     this.#cursorAtMs = performance.now();
     this.sink.write(Buffer.concat(out));
   }

@@ -97,8 +97,12 @@ export class Changes {
     const nowMs = Math.floor(now());
     if (cursor === null) return { bookmark: newBookmark(FROM_NOW, nowMs), isReset: false };
     const bookmark = cursor === '0' ? null : bookmarkOf(cursor, followed, clusterId());
-    if (bookmark !== null && !isOutdated(bookmark, nowMs)) return { bookmark, isReset: false };
+    if (bookmark !== null && !this.isOutdated(bookmark)) return { bookmark, isReset: false };
     return { bookmark: newBookmark(FROM_THE_BEGINNING, nowMs), isReset: cursor !== '0' };
+  }
+
+  isOutdated(bookmark: Bookmark): boolean {
+    return isOutdated(bookmark, this.#options.now());
   }
 
   /** For the bookmark of a page. */

@@ -29,11 +29,10 @@ export class RecentChanges {
     indexes.delete(context);
     indexes.set(context, index);
     changes.newest = index;
-    for (const [oldest, itsIndex] of indexes.size > CONTEXTS_PER_GROUP ? indexes : []) {
-      indexes.delete(oldest);
-      changes.from = itsIndex;
-      break;
-    }
+    if (indexes.size <= CONTEXTS_PER_GROUP) return;
+    const [oldest = ''] = indexes.keys();
+    changes.from = indexes.get(oldest) ?? index;
+    indexes.delete(oldest);
   }
 
   /** After a snapshot, whose changes nobody has noted, and when the replica is removed. */
@@ -41,7 +40,7 @@ export class RecentChanges {
     this.#groups.delete(group);
   }
 
-  /** The index after which all changes of the group are known. `applied`: its applied index. */
+  /** The index after which all changes of the group are known. Without any so far, that is `applied` from now on. */
   knownFrom(group: number, applied: number): number {
     return this.#of(group, applied).from;
   }

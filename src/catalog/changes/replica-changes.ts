@@ -3,6 +3,7 @@
  * contexts as a listing finds them, and then the changes since that listing began.
  */
 import { inTurns } from '../../base/in-turns.ts';
+import { TimeSlices } from '../../base/time-slices.ts';
 import {
   authorTerm,
   isVisible,
@@ -26,6 +27,8 @@ const EXAMINED_MAX = 10_000;
 const FIRST_LIST_ROWS = 32;
 const AUTHORS_AT_ONCE = 256;
 const GROUPS_AT_ONCE = 8;
+/** Reads of pages in one turn of the event loop. An append needs several turns. */
+const SLICE_MS = 1;
 
 /** A context as of now, which may be later than the change that is reported. */
 export interface Change {
@@ -96,6 +99,7 @@ type Candidate = Changed & { readonly mayBePurged: boolean };
 
 export class ReplicaChanges {
   readonly #parts: ReplicaParts;
+  readonly #slices = new TimeSlices(SLICE_MS);
 
   constructor(parts: ReplicaParts) {
     this.#parts = parts;
@@ -166,6 +170,7 @@ export class ReplicaChanges {
         if (step.change !== null) changes.push({ change: step.change, place });
         if (step.change !== null) tally.found++;
         if (isFull()) break;
+        while (this.#slices.isOver) await this.#slices.next();
       }
       hasMore = isFull();
     }

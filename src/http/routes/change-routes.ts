@@ -23,7 +23,7 @@ const PAGE = closed(
       type: 'boolean',
       const: true,
       description:
-        'The cursor was older than two days, or than a restore of the cluster. This is the first page of cursor=0.',
+        'The reader has not caught up for two days, or the cluster was restored. This is the first page of cursor=0.',
     },
     delayed: {
       type: 'boolean',

@@ -8,6 +8,7 @@ import { isVisible, metadataTerm, personTerm } from '../../../src/contexts/index
 import { plainId, storedId, tenantOf, type Command } from '../../../src/contexts/index.ts';
 import { DONE, PURGE, stepOf } from '../../contexts/models/restores.ts';
 import { created, TOMBSTONE, user } from '../../support/contexts-fixture.ts';
+import { DAY_MS } from '../../../src/base/time.ts';
 import { until } from '../../support/mesh.ts';
 import { ROUNDS } from '../../support/seed.ts';
 import { PageReader, StreamReader, Streams, type Reader } from './readers.ts';
@@ -281,4 +282,45 @@ test('a slow stream gets nothing until it reads again, and then loses nothing', 
     await slow.advance();
     await until('the slow stream', () => slow.copy.size === ids.length);
     assert.deepEqual((await site.pages(slow.cursor)).changes, []);
+  }));
+
+test('a stream catches up although changes come during each of its pages', () =>
+  withStreams(async (site, streams) => {
+    const [first = '', second = '', later = ''] = CROWD;
+    for (const id of [first, second]) site.run(id, said());
+    streams.duringPage = async () => {
+      site.run(first, said());
+      const due = streams.batches + 2;
+      await until('a batch with that change', () => streams.batches >= due);
+    };
+    const reader = await streams.open({ ...EVERYTHING, limit: 2 }, '0');
+    await until('the end of the pages', () => !reader.hasMore);
+    const { pages } = streams;
+    site.run(later, said());
+    await until('a later change', () => reader.copy.has(later));
+    assert.equal(reader.copy.get(first)?.version, site.header(first)?.version);
+    assert.equal(streams.pages, pages);
+  }));
+
+test('a stream has more for as long as a group is delayed', () =>
+  withStreams(async (site, streams) => {
+    site.leaderless.add(1);
+    const reader = await streams.open(EVERYTHING, '0');
+    await until('some batches', () => streams.batches > 1);
+    assert.equal(reader.hasMore, true);
+    site.leaderless.clear();
+    await until('its end', () => !reader.hasMore);
+  }));
+
+test('a stream that has been behind for two days ends, and its cursor begins again', () =>
+  withStreams(async (site, streams) => {
+    const reader = await streams.open(EVERYTHING, null);
+    reader.stall();
+    site.run(CROWD[0] ?? '', said());
+    const due = streams.batches + 2;
+    await until('a batch with that change', () => streams.batches >= due);
+    site.now += 3 * DAY_MS;
+    await reader.advance();
+    await until('the end of the stream', () => reader.isClosed);
+    assert.equal((await site.page(reader.cursor)).isReset, true);
   }));

@@ -13,7 +13,7 @@ export interface Report {
 
 type Frame =
   | ({ readonly type: 'changed'; readonly id: string } & Report)
-  | { readonly type: 'cursor'; readonly cursor: string }
+  | { readonly type: 'cursor'; readonly cursor: string; readonly has_more: boolean }
   | { readonly type: 'reset' };
 
 export interface Reader {
@@ -55,6 +55,8 @@ export class StreamReader implements Reader, Sink {
   readonly copy = new Map<string, Report>();
   bufferedBytes = 0;
   cursor = '';
+  hasMore = false;
+  isClosed = false;
   #owner: SinkOwner | null = null;
 
   attach(owner: SinkOwner): void {
@@ -64,13 +66,14 @@ export class StreamReader implements Reader, Sink {
   write(bytes: Buffer): void {
     for (const [, json = ''] of bytes.toString().matchAll(/^data: (.*)$/gm)) {
       const frame = JSON.parse(json) as Frame;
-      if (frame.type === 'cursor') this.cursor = frame.cursor;
+      if (frame.type === 'cursor') [this.cursor, this.hasMore] = [frame.cursor, frame.has_more];
       if (frame.type === 'changed')
         this.copy.set(frame.id, { version: frame.version, status: frame.status });
     }
   }
 
   close(): void {
+    this.isClosed = true;
     this.#owner?.closed();
   }
 
@@ -94,6 +97,10 @@ export class Streams {
   readonly failures: unknown[] = [];
   /** Reads of the tail that have ended. */
   batches = 0;
+  /** Pages that streams have read after their first. */
+  pages = 0;
+  /** Runs between the read of such a page and its arrival. */
+  duringPage = async (): Promise<void> => undefined;
   readonly #site: Site;
   readonly #streams: ChangeStreams;
 
@@ -102,7 +109,13 @@ export class Streams {
     this.#site = site;
     this.#streams = new ChangeStreams({
       changes: {
-        page: (...read) => node.page(...read),
+        page: async (...read) => {
+          const page = await node.page(...read);
+          this.pages++;
+          await this.duringPage();
+          return page;
+        },
+        isOutdated: (bookmark) => node.isOutdated(bookmark),
         cursorOf: (...position) => node.cursorOf(...position),
         live: (places) => node.live(places).finally(() => this.batches++),
       },

@@ -37,7 +37,7 @@ async function runFile(file: string): Promise<void> {
   let hasEnded = false;
   // Only the simulation runs for long enough to repay V8's top compiler.
   const execArgv = file.startsWith('test/raft/') ? [] : ['--max-opt=2'];
-  for await (const event of run({ files: [file], execArgv, timeout: 600_000, signal })) {
+  for await (const event of run({ files: [file], execArgv, timeout: FILE_MS_MAX, signal })) {
     if (event.type !== 'test:summary' || event.data.file !== undefined) {
       hasEnded ||= event.type === 'test:summary';
       events.write(event);
