@@ -380,15 +380,17 @@ export function partial<F extends Fields>(fields: F): Codec<Partial<ValuesOf<F>>
  */
 export function withOptional<T extends object, const Name extends string, V>(base: Codec<T>, name: Name, field: Codec<V>, number = 0): Codec<T & { readonly [K in Name]?: V }> {
   const mark = new Uint8Array([0x80 + number, 0]);
+  // Compiled for the same reason as a record: a header has over twenty of these.
+  const code = `return (writer, value) => {
+    const optional = value[${JSON.stringify(name)}];
+    if (optional !== undefined) {
+      writer.raw(mark);
+      field.write(writer, optional);
+    }
+    base.write(writer, value);
+  };`;
   return {
-    write(writer, value) {
-      const optional = (value as { readonly [K in Name]?: V })[name];
-      if (optional !== undefined) {
-        writer.raw(mark);
-        field.write(writer, optional);
-      }
-      base.write(writer, value);
-    },
+    write: new Function('base', 'field', 'mark', code)(base, field, mark),
     read(reader) {
       if (!reader.skip(mark)) return base.read(reader);
       const optional = field.read(reader);

@@ -3,9 +3,10 @@
  * costs neither a read of the disk nor an update of the indexes.
  */
 
-const CONTEXTS_PER_GROUP = 128;
+/** Of a group. Beyond it, the older half goes. */
+const CHANGES_MAX = 128;
 
-/** A context, and the Raft index of its last change. */
+/** A context, and the Raft index of a change. */
 export interface Changed {
   readonly context: string;
   readonly index: number;
@@ -14,25 +15,21 @@ export interface Changed {
 interface GroupChanges {
   /** All changes after this index are here. */
   from: number;
-  newest: number;
-  /** Indexes by context, in ascending order. */
-  readonly indexes: Map<string, number>;
+  /** In log order. */
+  readonly log: Changed[];
 }
 
 export class RecentChanges {
   readonly #groups = new Map<number, GroupChanges>();
 
   /** Call it for each change, in log order. */
-  note(group: number, { context, index }: Changed): void {
-    const changes = this.#of(group, index - 1);
-    const { indexes } = changes;
-    indexes.delete(context);
-    indexes.set(context, index);
-    changes.newest = index;
-    if (indexes.size <= CONTEXTS_PER_GROUP) return;
-    const [oldest = ''] = indexes.keys();
-    changes.from = indexes.get(oldest) ?? index;
-    indexes.delete(oldest);
+  note(group: number, changed: Changed): void {
+    const changes = this.#of(group, changed.index - 1);
+    const { log } = changes;
+    if (log.at(-1)?.context === changed.context) log.pop();
+    log.push(changed);
+    if (log.length <= CHANGES_MAX) return;
+    changes.from = log.splice(0, CHANGES_MAX / 2).at(-1)?.index ?? changed.index;
   }
 
   /** After a snapshot, whose changes nobody has noted, and when the replica is removed. */
@@ -45,18 +42,19 @@ export class RecentChanges {
     return this.#of(group, applied).from;
   }
 
-  /** The known changes after `index`, in order. */
+  /** The last known change of each context, if it is after `index`, in order. */
   after(group: number, index: number): Changed[] {
-    const changes = this.#groups.get(group);
-    if (changes === undefined || changes.newest <= index) return [];
-    const all = Array.from(changes.indexes, ([context, at]) => ({ context, index: at }));
-    return all.filter((changed) => changed.index > index);
+    const log = this.#groups.get(group)?.log ?? [];
+    const later = log.slice(log.findLastIndex((changed) => changed.index <= index) + 1);
+    if (later.length < 2) return later;
+    const last = new Map(later.map((changed) => [changed.context, changed]));
+    return later.filter((changed) => last.get(changed.context) === changed);
   }
 
   #of(group: number, from: number): GroupChanges {
     let changes = this.#groups.get(group);
     if (changes === undefined) {
-      changes = { from, newest: from, indexes: new Map() };
+      changes = { from, log: [] };
       this.#groups.set(group, changes);
     }
     return changes;
