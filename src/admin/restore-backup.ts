@@ -3,6 +3,7 @@
  * verified first. The store is built beside its place, as that of a former member, and then restored like one (restore.ts), so
  * a crash leaves the data directory without a store.
  */
+import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, rename, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ArchiveSetupError, errorText, openFiller, type ArchiveFiller } from '../../archiver/index.ts';
@@ -115,7 +116,9 @@ async function build(directory: string, { backup, config, batch }: { backup: Bac
   const storage = await Storage.open(directory);
   try {
     const { name, storeId } = await openIdentity(storage.facts, config.nodeName);
-    const record = { clusterId: manifest.cluster_id, members: [{ name, storeId, address: await ownAddress(config) }], mintedKey: '' };
+    // As at a founding. Without any key, the node could sign no tokens.
+    const mintedKey = config.clusterSecrets.length === 0 ? randomBytes(32).toString('hex') : '';
+    const record = { clusterId: manifest.cluster_id, members: [{ name, storeId, address: await ownAddress(config) }], mintedKey };
     await writeFounded(storage.facts, record);
     // Without a record, no alert would notice that backups have stopped.
     const backups = manifest.formats.command >= BACKUP_RECORD_FORMAT && { backups: [{ at: Date.parse(manifest.started_at), error: null }] };
