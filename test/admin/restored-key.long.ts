@@ -12,7 +12,10 @@ test('a node that was restored without a secret issues tokens', async () => {
   const cluster = await startCluster(1);
   const folder = join(cluster.dir, 'backup');
   const env = { FASTPACA_URL: cluster.node(0).url };
-  assert.equal((await execute('cli/fastpaca.js', ['backup', folder], { env })).code, 0);
+  assert.equal(
+    (await execute('cli/fastpaca.js', ['backup', folder], { cwd: cluster.dir, env })).code,
+    0,
+  );
   const restored = await cluster.add('restored');
   assert.equal((await restoreCommand(folder, restored.env)).code, 0);
   await restored.startReady({ FASTPACA_API_KEY: KEY });

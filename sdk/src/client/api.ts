@@ -896,7 +896,7 @@ export interface components {
                 cursor: string;
                 /** The next page can be read at once. */
                 has_more: boolean;
-                /** The cursor was older than two days, or than a restore of the cluster. This is the first page of cursor=0. */
+                /** The reader has not caught up for two days, or the cluster was restored. This is the first page of cursor=0. */
                 reset?: true;
                 /** Some Raft groups cannot be read now. Their changes come with later pages. */
                 delayed?: true;
