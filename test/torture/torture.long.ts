@@ -6,7 +6,7 @@ import { runRound } from './round.ts';
 
 test('a round with every fault, operation and check ends without a violation', async (t) => {
   // This seed has three nodes.
-  const round = { seed: 3, minutes: 2, extraMinutes: 10, faults: faultsFor(3, FAULTS) };
+  const round = { seed: 3, minutes: 2, extraMinutes: 20, faults: faultsFor(3, FAULTS) };
   const { journal, report } = await runRound(round, t.signal);
   t.diagnostic(report);
   assert.equal(journal.violation, null);

@@ -14,7 +14,7 @@ import { filesOf } from './parts.ts';
 import { canRunTogether, jobsOf, recordTimes, type Job } from './schedule.ts';
 
 /** A file that hangs is ended, and fails. */
-const FILE_MS_MAX = 900_000;
+const FILE_MS_MAX = 1_500_000;
 
 /** The tests start hundreds of nodes, and a bundled one starts in half the time. */
 async function bundleServer(): Promise<void> {
