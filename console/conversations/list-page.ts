@@ -124,7 +124,7 @@ function costOf(filters: Filters, prefix: string): Html | null {
   return html`<${SelectionCost} key=${JSON.stringify(own)} filters=${all} subject=${subject} />`;
 }
 
-/** The first context of the chosen family, which lacks the field. Its id is the first that begins so. */
+/** The first context of the chosen family, which lacks the field. An id sorts first among those that it is a prefix of. */
 async function firstOfFamily({ [FAMILY]: root, prefix = '', ...others }: Filters, signal?: AbortSignal): Promise<ContextEntry[]> {
   if (root === undefined || !root.startsWith(prefix)) return [];
   const query = { ...others, prefix: root, order: 'id', include: 'preview', limit: 1 };

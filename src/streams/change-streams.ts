@@ -30,7 +30,7 @@ const PAGE_COST_MS = 10;
 export interface ChangeSource {
   readonly changes: Pick<Changes, 'page' | 'live' | 'cursorOf' | 'isOutdated'>;
   readonly shares?: Pick<Shares, 'enter'>;
-  /** A fault of this program. */
+  /** Reports an unexpected error. */
   readonly feedFailed: (error: unknown) => void;
 }
 
@@ -71,7 +71,7 @@ export class ChangeStreams {
     for (const { sink } of this.#streams) sink.tick(nowMs);
   }
 
-  /** With 1012. */
+  /** Closes every stream with 1012. */
   closeAll(reason: string): void {
     for (const stream of this.#streams) stream.end(reason);
     this.#streams.clear();
@@ -153,7 +153,7 @@ class ChangeStream {
     }
   }
 
-  /** Until it has caught up, or its client has enough to read. */
+  /** Reads pages until the stream has caught up or its buffer is full. */
   readPages(): void {
     if (!this.isOpen || !this.#isBehind || this.#waiting !== null || this.#isFull) return;
     if (performance.now() < this.#retryAtMs) return;
@@ -173,19 +173,20 @@ class ChangeStream {
     this.sink.close(CloseCode.restart, reason);
   }
 
-  /** A batch that is skipped leaves a gap before the next. */
+  /** Skips the batch if the buffer is full. The next batch then has a gap, which pages fill. */
   #sendBatch(batch: ChangeBatch): void {
     if (this.#isFull) return;
     const { places } = this.#bookmark;
-    const continues = ({ group, from }: { group: number; from: number }): boolean =>
-      places[group]?.listed === undefined && (places[group]?.index ?? -1) >= from;
-    const gaps = new Set(batch.groups.filter((live) => !continues(live)).map(({ group }) => group));
-    const changes = this.#filter(batch).filter(
-      ({ group, index }) => !gaps.has(group) && index > (places[group]?.index ?? -1),
-    );
-    for (const { group, to } of batch.groups) {
-      if (!gaps.has(group) && to > (places[group]?.index ?? -1)) places[group] = { index: to };
+    const indexIn = (group: number): number => places[group]?.index ?? -1;
+    const gaps = new Set<number>();
+    for (const { group, from } of batch.groups) {
+      const isListing = places[group]?.listed !== undefined;
+      if (isListing || indexIn(group) < from) gaps.add(group);
     }
+    const isNew = (group: number, index: number): boolean =>
+      !gaps.has(group) && index > indexIn(group);
+    const changes = this.#filter(batch).filter(({ group, index }) => isNew(group, index));
+    for (const { group, to } of batch.groups) if (isNew(group, to)) places[group] = { index: to };
     if (gaps.size > 0) this.#isBehind = true;
     else this.#bookmark.completeAt = batch.completeAt ?? this.#bookmark.completeAt;
     this.#isDelayed = batch.completeAt === null;

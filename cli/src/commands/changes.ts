@@ -63,7 +63,7 @@ async function run(command: Command, options: Options): Promise<void> {
   if (!isJson(command)) note(`for later changes, pass --cursor ${cursor}`);
 }
 
-/** An empty cursor, as of an unset variable, must not skip the changes until now. */
+/** Refuses an empty cursor: an unset shell variable must not skip changes. */
 function cursorOf(text: string): string {
   if (text === '') throw new InvalidArgumentError('It is empty. Pass 0 to begin with everything.');
   return text;
@@ -99,7 +99,7 @@ async function* pages(
     note('some Raft groups cannot be read now; the cursor keeps their changes for the next run');
 }
 
-/** The frames of the API's stream. The cursor comes last, so whoever has it has its changes. */
+/** Prints the frames of the API's stream. The cursor comes last, so a script can save it safely. */
 function printFrames(batch: ChangeBatch): void {
   const frames = [
     ...(batch.reset ? [{ type: 'reset' }] : []),

@@ -56,7 +56,7 @@ export function isOutdated({ completeAt }: Bookmark, nowMs: number): boolean {
   return nowMs - completeAt > RESERVED_MS;
 }
 
-/** No bookmark may have the place FROM_NOW, which means another index at each read. */
+/** Takes the bookmark of a page: FROM_NOW cannot be encoded. */
 export function cursorOf(bookmark: Bookmark, followed: Followed, clusterId: string): string {
   const { places, nextGroup, completeAt } = bookmark;
   const indexes = places.map(({ index }) => index);
@@ -70,7 +70,7 @@ export function cursorOf(bookmark: Bookmark, followed: Followed, clusterId: stri
   return writeCursor([sealed.toString('base64')], queryOf(followed));
 }
 
-/** Null for a cursor of another cluster, as a restore founds one. Throws ApiError invalid_request. */
+/** Null for a cursor of another cluster, such as the one before a restore. Throws ApiError invalid_request. */
 export function bookmarkOf(cursor: string, followed: Followed, clusterId: string): Bookmark | null {
   const [sealed] = readCursor(cursor, queryOf(followed), isSealed, ADVICE);
   const stored = BOOKMARK_ROW.decode(unseal(Buffer.from(sealed, 'base64'), clusterId));

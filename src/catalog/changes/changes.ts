@@ -110,7 +110,7 @@ export class Changes {
     return cursorOf(bookmark, followed, this.#options.clusterId());
   }
 
-  /** Has all that was acknowledged before, unless it says otherwise. Throws ApiError: overloaded, raft_unavailable. */
+  /** Linearizable, unless the page is delayed. Throws ApiError: overloaded, raft_unavailable. */
   page(bookmark: Bookmark, query: ChangesQuery, client: ClientName): Promise<ChangesPage> {
     return this.#queue.run(client, async () => {
       const { now, timeoutMs } = this.#options;
@@ -121,9 +121,9 @@ export class Changes {
         there: (node, wanted) => this.#pages.send(node, { wanted, query }, timeoutMs),
       });
       const page = merged(bookmark, order, { answers, limit: query.limit });
-      // "Now" must have an index in every group.
-      if (![...answers.values()].some(isCurrent) || page.bookmark.places.includes(FROM_NOW))
-        throw unreachable();
+      if (![...answers.values()].some(isCurrent)) throw unreachable();
+      // A reader without a cursor needs a starting index in every group.
+      if (page.bookmark.places.includes(FROM_NOW)) throw unreachable();
       const isComplete = !page.hasMore && !page.isDelayed;
       return isComplete ? { ...page, bookmark: { ...page.bookmark, completeAt: startedAt } } : page;
     });
@@ -234,7 +234,7 @@ function merged(
     // A listing that has not begun needs no place, which keeps the cursor short.
     if (place !== undefined && place.listed !== '') places[group] = place;
     if (!isCut && !answer.hasMore) continue;
-    // A listing is finished first. Changes may never end, so their group has had its turn.
+    // The next page continues a listing. After changes it moves on, so a busy group starves no other.
     const hasHadTurn = taken.length > 0 && places[group]?.listed === undefined;
     nextGroup ??= hasHadTurn ? (group + 1) % GROUP_COUNT : group;
   }

@@ -37,7 +37,7 @@ export class RecentChanges {
     this.#groups.delete(group);
   }
 
-  /** The index after which all changes of the group are known. Without any so far, that is `applied` from now on. */
+  /** The index after which all changes of the group are known. Starts tracking an unknown group at `applied`. */
   knownFrom(group: number, applied: number): number {
     return this.#of(group, applied).from;
   }

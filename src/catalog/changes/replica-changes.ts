@@ -105,7 +105,7 @@ export class ReplicaChanges {
     this.#parts = parts;
   }
 
-  /** In the order of `wanted`. Leaves out a replica that is behind the reader, lacks its indexes, or goes. */
+  /** In the order of `wanted`. Skips a replica that is behind the reader, lacks its indexes, or is removed meanwhile. */
   async page(wanted: readonly GroupPlace[], query: PageQuery): Promise<GroupPage[]> {
     const ranges = wanted.flatMap((each) => this.#rangeOf(each) ?? []);
     const indexed = ranges.filter(({ recent }) => recent === null).map(({ group }) => group);
@@ -167,8 +167,10 @@ export class ReplicaChanges {
       for await (const step of this.#steps(range, index, query)) {
         ({ place } = step);
         tally.examined++;
-        if (step.change !== null) changes.push({ change: step.change, place });
-        if (step.change !== null) tally.found++;
+        if (step.change !== null) {
+          changes.push({ change: step.change, place });
+          tally.found++;
+        }
         if (isFull()) break;
         while (this.#slices.isOver) await this.#slices.next();
       }
