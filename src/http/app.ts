@@ -14,6 +14,7 @@ import { mountArchiveRoutes } from './routes/archive-routes.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
 import { auditCalls } from './hooks/audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './hooks/callers.ts';
+import { limitCarriedCalls } from './call-socket/call-sockets.ts';
 import { mountChangeRoutes } from './routes/change-routes.ts';
 import { Connections } from './connections.ts';
 import { mountConsole } from './routes/console-routes.ts';
@@ -68,7 +69,7 @@ const TIMEOUTS: ReceiveTimeouts = { headersMs: 10_000, requestMs: 30_000 };
 /** Above the idle timeout of common load balancers (60 s), so that they close first and lose no request. */
 const KEEP_ALIVE_TIMEOUT_MS = 72_000;
 const HEADER_BYTES_MAX = 16 * 1024;
-/** Streams, and links between nodes. */
+/** Streams, call sockets, and links between nodes. */
 const UPGRADES = ['websocket', PEER_PROTOCOL];
 
 /**
@@ -110,6 +111,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   // Before refusals, so that guesses count.
   limitRate(api, counter, config);
   authorizeCallers(api, callers);
+  limitCarriedCalls(api);
   keepToOwnUser(api, config.depthMax);
   if (deps.formats !== undefined) waitForFormat(api, deps.formats, { timeoutMs: config.requestTimeoutMs, skipsWait: (request) => answersUnstored(request, deps) });
   // No tenant can take all streams.
