@@ -1,57 +1,75 @@
 /**
- * One node with few and with many conversations: its start, its first listing by time, and turns
- * in conversations that are not cached. Linux only.
- * Each run starts on a copy, with its files in the page cache.
+ * Clusters with few and with many conversations: their start, their first listing by time, and
+ * turns in conversations that are not cached. Linux only.
+ * Each cluster starts once, on a copy with its files in the page cache. All stay up and take turns.
  */
+import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { turns } from '../applications/fastpaca.ts';
 import type { Application } from '../applications/types.ts';
-import { atLeast, checkout, flag, listOf, optional, PROFILE, WARMUP, whole } from '../flags.ts';
+import { checkout, flag, listOf, optional, positive, PROFILE, WARMUP, whole } from '../flags.ts';
 import { warmUpWith } from '../load/loops.ts';
 import {
   awaitCompactions,
-  copyData,
   idsOf,
   rowsOf,
-  sample,
   storeCopies,
   withNode,
+  withNodes,
 } from '../measure/data-directory.ts';
+import { graft } from '../measure/graft.ts';
+import { cpuMsAbove, startMeter, type Usage } from '../measure/node-usage.ts';
 import { residentMegabytes } from '../measure/resident.ts';
 import { refuse, startProgram, temporary } from '../program.ts';
-import { median } from '../report/summary.ts';
-import { printHead, rowOf } from '../report/table.ts';
+import { mean, ratiosOf, withRange } from '../report/range.ts';
+import { printHead, printRow, rowOf } from '../report/table.ts';
 import { inOrderOf } from '../runner.ts';
-import { HERE } from '../subjects/fastpaca.ts';
+import { fastpaca, HERE } from '../subjects/fastpaca.ts';
+import { freePorts } from '../subjects/processes.ts';
 import type { RunningSubject } from '../subjects/types.ts';
 
 const MESSAGES = 40;
 const MESSAGE_BYTES = 200;
 const WORKERS = 16;
 const ORIGINAL = 'original';
-const COLUMNS = {
-  startSeconds: 'Start, s',
-  listingSeconds: 'First listing by time, s',
-  turnMs: 'CPU of a turn, ms',
-  turnKb: 'Written by a turn, KB',
-  allocatedMib: 'Allocated, MiB',
-  diskBytes: 'Disk, bytes a message',
-} as const;
-
-type Figures = Record<keyof typeof COLUMNS, number>;
+/** With more nodes, none has all conversations. */
+const NODES_MAX = 3;
+/** Conversations that each node is checked for. */
+const CHECKED = 1000;
+/** A node that writes less in QUIET_MS is not compacting. */
+const QUIET_KB = 100;
+const QUIET_MS = 1000;
 
 const options = startProgram('scale', {
   contexts: flag(listOf(whole), '20000,200000', 'stored conversations'),
+  nodes: flag(whole, '3', `nodes of the store, at most ${NODES_MAX}`),
   against: optional(checkout, 'older checkout to compare with'),
-  runs: flag(whole, '5', 'interleaved runs'),
-  turns: flag(atLeast(2), '10000', 'turns, of which a fifth are not measured'),
+  runs: flag(whole, '10', 'interleaved runs'),
+  turns: optional(whole, 'turns of all runs and an unmeasured one (the least of --contexts)'),
   warmup: WARMUP,
+  rest: flag(positive, '11', 'least seconds after a run, in which the indexes follow'),
   dir: optional(String, 'folder that keeps the filled data for the next time'),
   profile: PROFILE,
 });
+
+interface Store {
+  readonly root: string;
+  readonly contexts: number;
+  readonly cluster: RunningSubject;
+  readonly application: Application;
+  readonly startSeconds: number;
+  readonly listingSeconds: number;
+  readonly diskBytes: number;
+}
+
+interface Point extends Store {
+  readonly idle: Usage;
+  readonly runs: Usage[];
+}
 
 /** Writes the test data, because a release cannot open data of a newer format. */
 const oldestCheckout = options.against ?? HERE;
@@ -88,51 +106,107 @@ async function listingSeconds({ urls }: RunningSubject): Promise<number> {
   return (performance.now() - start) / 1000;
 }
 
-/** Each conversation has one turn. The first fifth of them warms the code that reads the disk. */
-async function turnCosts(node: RunningSubject, contexts: number) {
-  const application = await applicationOf(node);
-  await warmUpWith(application, MESSAGES, options.warmup);
-  const ids = idsOf(turnCount, contexts / turnCount);
-  const measured = ids.filter((_, i) => i % 5 > 0);
-  const turn = async (id: string): Promise<void> => {
+/** Founds a cluster, gives each node the filled data, and starts it again. */
+async function startStore(root: string, contexts: number): Promise<Store> {
+  const { nodes } = options;
+  const directory = fs.mkdtempSync(join(scratch, 'cluster-'));
+  const setup = { root, directory, nodes, env: {}, ports: await freePorts(nodes) };
+  await withNodes({ ...setup, profileDirectory: null }, async () => undefined);
+  const filled = join(dir, `${contexts}`, 'node-1');
+  const checked = idsOf(Math.min(contexts, CHECKED));
+  const grafts = setup.ports.map((_, i) =>
+    graft(filled, join(directory, `node-${i + 1}`), checked),
+  );
+  const diskBytes = mean(await Promise.all(grafts));
+  const profileDirectory = options.profile ?? null;
+  const start = performance.now();
+  const started = await fastpaca('fastpaca', root).start({ ...setup, profileDirectory });
+  const cluster = started ?? assert.fail(`${root} has no server`);
+  return {
+    root,
+    contexts,
+    cluster,
+    diskBytes,
+    startSeconds: (performance.now() - start) / 1000,
+    listingSeconds: await listingSeconds(cluster),
+    application: await applicationOf(cluster),
+  };
+}
+
+/** Plays one turn in each of the run's conversations, which no other run has. */
+async function play({ application, contexts }: Store, run: number): Promise<void> {
+  const ids = idsOf(turnCount, contexts / turnCount).slice(run * perRun, (run + 1) * perRun);
+  await inTurns(ids, WORKERS, async (id) => {
     const read = await application.perform(id, 0);
     if (read !== MESSAGES + 1) throw new Error(`the window of ${id} has ${read} messages`);
-  };
-  await inTurns(
-    ids.filter((_, i) => i % 5 === 0),
-    WORKERS,
-    turn,
-  );
-  const before = sample(node.pids());
-  await inTurns(measured, WORKERS, turn);
-  const after = sample(node.pids());
+  });
+}
+
+/** Waits for the background work of earlier turns: the indexes, then the compactions. */
+async function rest(stores: readonly Store[]): Promise<void> {
+  await sleep(Math.max(0, options.rest * 1000 - QUIET_MS));
+  for (;;) {
+    const meters = stores.map(({ cluster }) => startMeter(cluster));
+    await sleep(QUIET_MS);
+    if (meters.every((usage) => Math.max(...usage().writtenKb) < QUIET_KB)) return;
+  }
+}
+
+/** Returns each store with its usage during `work` and the rest after it. */
+async function metered<T extends Store>(stores: readonly T[], work?: (store: T) => Promise<void>) {
+  const meters = stores.map((store) => ({ store, read: startMeter(store.cluster) }));
+  for (const store of stores) await work?.(store);
+  await rest(stores);
+  return meters.map(({ store, read }) => ({ store, usage: read() }));
+}
+
+function labelsOf({ root, contexts }: Store): string[] {
+  return [root === HERE ? 'this' : root, String(contexts)];
+}
+
+/** Figures of a turn, by run. */
+function costsOf({ runs, idle }: Point) {
+  const ofAllNodes = (ms: readonly number[]): number => (mean(ms) * options.nodes) / perRun;
   return {
-    turnMs: ((after.cpuSeconds - before.cpuSeconds) * 1000) / measured.length,
-    turnKb: (after.writtenBytes - before.writtenBytes) / 1000 / measured.length,
-    allocatedMib: residentMegabytes(node.pids()[0], 'RssAnon'),
+    kb: runs.map(({ writtenKb }) => Math.max(...writtenKb) / perRun),
+    ms: runs.map(({ cpuMs }) => ofAllNodes(cpuMs)),
+    msAboveIdle: runs.map((run) => ofAllNodes(cpuMsAbove(idle, run))),
   };
 }
 
-async function measure(root: string, contexts: number): Promise<Figures> {
-  const directory = join(dir, 'run');
-  fs.rmSync(directory, { recursive: true, force: true });
-  const bytes = copyData(join(dir, `${contexts}`, 'node-1'), join(directory, 'node-1'));
-  const start = performance.now();
-  return withNode(
-    { root, directory, env: {}, profileDirectory: options.profile ?? null },
-    async (node) => ({
-      startSeconds: (performance.now() - start) / 1000,
-      listingSeconds: await listingSeconds(node),
-      ...(await turnCosts(node, contexts)),
-      diskBytes: bytes / (contexts * MESSAGES),
-    }),
-  );
+function printStarts(stores: readonly Store[]): void {
+  const columns = [
+    'Start, s',
+    'First listing by time, s',
+    'Allocated, MiB',
+    'Disk, bytes a message',
+  ];
+  printHead('Checkout', 'Conversations', ...columns);
+  for (const store of stores) {
+    const allocated = store.cluster.pids().map((pid) => residentMegabytes(pid, 'RssAnon') ?? NaN);
+    const sizes = [Math.max(...allocated), store.diskBytes / (store.contexts * MESSAGES)];
+    printRow(...labelsOf(store), store.startSeconds, store.listingSeconds, ...sizes);
+  }
 }
 
-function row(root: string, contexts: number, all: readonly Figures[]): string {
-  const names = Object.keys(COLUMNS) as (keyof Figures)[];
-  const medians = names.map((name) => median(all.map((figures) => figures[name])));
-  return rowOf([root === HERE ? 'this' : options.against, String(contexts), ...medians]);
+/** A median can miss the compactions, which come in bursts, so the means are printed too. */
+function printTurns(points: readonly Point[]): void {
+  const written = ['Written by a turn on a node, KB', 'Mean'];
+  const cpu = ['CPU of a turn, ms', 'Less idle, ms', 'Mean', 'To the first size'];
+  printHead('Checkout', 'Conversations', ...written, ...cpu);
+  for (const point of points) {
+    const { kb, ms, msAboveIdle } = costsOf(point);
+    const first = costsOf(points.find(({ root }) => root === point.root) ?? point);
+    printRow(
+      ...labelsOf(point),
+      withRange(kb),
+      mean(kb),
+      withRange(ms),
+      withRange(msAboveIdle),
+      mean(msAboveIdle),
+      withRange(ratiosOf(msAboveIdle, first.msAboveIdle)),
+    );
+  }
 }
 
 async function main(): Promise<void> {
@@ -140,22 +214,40 @@ async function main(): Promise<void> {
     const directory = join(dir, `${contexts}`);
     if (!isFilled(directory)) await fill(directory, contexts);
   }
-  const roots = options.against === undefined ? [HERE] : [options.against, HERE];
-  const points = roots.flatMap((root) =>
-    sizes.map((contexts) => ({ root, contexts, all: [] as Figures[] })),
-  );
-  for (let run = 1; run <= runs; run++) {
-    for (const { root, contexts, all } of inOrderOf(run, points)) {
-      all.push(await measure(root, contexts));
-      console.error(`run ${run}: ${row(root, contexts, all.slice(-1))}`);
+  const stores: Store[] = [];
+  for (const root of options.against === undefined ? [HERE] : [options.against, HERE]) {
+    for (const contexts of sizes) stores.push(await startStore(root, contexts));
+  }
+  for (const store of stores) {
+    await warmUpWith(store.application, MESSAGES, options.warmup);
+    // Warms the code that reads the disk.
+    await play(store, 0);
+    console.error(`${process.uptime().toFixed(0)} s: ${labelsOf(store).join(', ')} is warm`);
+  }
+  await rest(stores);
+  const idle = await metered(stores);
+  const points = idle.map(({ store, usage }): Point => ({ ...store, idle: usage, runs: [] }));
+  for (let run = 1; run <= options.runs; run++) {
+    const results = await metered(inOrderOf(run, points), (point) => play(point, run));
+    for (const { store, usage } of results) {
+      store.runs.push(usage);
+      const { kb, ms, msAboveIdle } = costsOf({ ...store, runs: [usage] });
+      console.error(`run ${run}: ${rowOf([...labelsOf(store), ...kb, ...ms, ...msAboveIdle])}`);
     }
   }
-  printHead('Checkout', 'Conversations', ...Object.values(COLUMNS));
-  for (const { root, contexts, all } of points) console.log(row(root, contexts, all));
+  printStarts(stores);
+  printTurns(points);
+  await Promise.all(stores.map(({ cluster }) => cluster.stop()));
 }
 
-const { contexts: sizes, runs, turns: turnCount } = options;
+const sizes = options.contexts;
+const turnCount = options.turns ?? Math.min(...sizes);
+const perRun = Math.floor(turnCount / (options.runs + 1));
+if (options.nodes > NODES_MAX) refuse(`--nodes must not exceed ${NODES_MAX}`);
 if (turnCount > Math.min(...sizes)) refuse('--turns must not exceed --contexts');
+if (perRun === 0) refuse('--turns and --contexts must exceed --runs');
 const dir = resolve(options.dir ?? temporary());
-temporary(join(dir, 'run'));
+const scratch = temporary(join(dir, 'run'));
+fs.rmSync(scratch, { recursive: true, force: true });
+fs.mkdirSync(scratch, { recursive: true });
 await main();

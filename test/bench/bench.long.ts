@@ -81,9 +81,9 @@ test('a name runs its benchmark, and an unknown one lists the names', async () =
 test('scale keeps its data in --dir, and rebuilds it for an older release', async () => {
   const dir = join(directory, 'scale');
   const runScale = async (...more: string[]) => {
-    const args = ['--dir', dir, '--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1'];
+    const args = ['--dir', dir, '--contexts', '20', '--nodes', '1', '--rest', '0.1', '--warmup', '0.1', '--runs', '1'];
     const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', ...args, ...more]);
-    return stdout.match(/(?<=^\| ).+(?= \| 20( \| [\d.,]+){6} \|$)/gm);
+    return stdout.match(/(?<=^\| ).+(?= \| 20( \| [\d.,]+){4} \|$)/gm);
   };
   assert.deepEqual(await runScale(), ['this']);
   assert.deepEqual(await readdir(dir), ['20']);

@@ -14,7 +14,7 @@ import { newDirectory } from '../storage/stores.ts';
 import { ROOT } from '../support/programs.ts';
 
 /** bench.long.ts and remembered.long.ts run these. */
-const ELSEWHERE = ['app-url', 'cpu', 'gateway', 'live', 'main', 'remembered', 'scale', 'summaries'];
+const ELSEWHERE = ['app-url', 'cpu', 'gateway', 'live', 'main', 'remembered', 'summaries'];
 
 /** Commands, and what each prints near its end. */
 const RUNS: Readonly<Record<string, RegExp>> = {
@@ -24,6 +24,7 @@ const RUNS: Readonly<Record<string, RegExp>> = {
   'bill --conversations 4': /equal the ledger/,
   'changes --readers 3 --rate 20 --seconds 0.5 --warmup 0.1 --contexts 1000 --rounds 1':
     /3 of one person each \| 10( \| [\d.,]+){7} \|\n[^]*(.+, ms \| \d.+\n){5}/,
+  'cold --nodes 1 --runs 1 --seconds 1 --warmup 0.1': /0 to 1 s \|\n.+\n\| this \| \d/,
   'console --conversations 2 --messages 2': /the conversation: \d+ ms/,
   'cost chats.jsonl --budget 4000 --kept 1000': /\| The newest that fit \| \d/,
   'erasure --conversations 60 --users 1 --warmup 0.1 --skip-restore': /beside appends: \d/,
@@ -31,12 +32,16 @@ const RUNS: Readonly<Record<string, RegExp>> = {
     /^\| 20 \| [\d.]+ \| [1-9]\d* \| [1-4]( \| [\d.]+){2} \|$/m,
   'footprint turns 5': /^5: \d+\/s, [\d.]+ bytes per byte/m,
   'memory --imports 1 --megabytes 1 --rest 1': /1 s later( \| [1-9]\d*){4}/,
+  'nodes --nodes 1,3 --contexts 4 --warmup 1 --rate 20 --runs 1 --seconds 0.5':
+    /^\| 3 \| 256 to 256 \| \d+ to \d+( \| -?[\d.,]+){5} /m,
   'people --contexts 1000 --rounds 1': /By updated_at: median, ms \| \d/,
   'recall locomo.json': /^all +100.0% of 2 /m,
   'recall locomo.json --window': /recall_tokens 1000:[^]*^all +100.0% of 2 /m,
   'recordings .': /Last answers, from the log: as written/,
   'recovery --kills 1 --messages 10': /1 kills \| p50 \d/,
   'rolling --rounds 1 --writers 32': /acknowledged message \| 0, 0, 0 /,
+  'scale --contexts 60 --runs 2 --warmup 0.1 --rest 0.1':
+    /^\| this \| 60 \| [\d.]+ \([\d.]+ to [\d.]+\) \| /m,
   'sizing --calls 2 --only screenshot': /screenshot( \| [\d.]+){4}/,
   'sql --messages 10000': /(\| .+ \| [\d.,]+ \|\n){10}/,
   'streams --subscribers 2 --seconds 1 --warmup 0.1': /one context each \| 1\/s \| [1-9]/,
@@ -99,7 +104,12 @@ test('a peer gets the same warm-up as the store', async () => {
 });
 
 test('a missing file or checkout, and sizes that contradict each other, exit with 2', async () => {
-  for (const command of ['recall none.json', 'year --from none', 'erasure --conversations 10']) {
+  for (const command of [
+    'recall none.json',
+    'year --from none',
+    'erasure --conversations 10',
+    'scale --nodes 4',
+  ]) {
     await assert.rejects(bench(command), { code: 2 }, command);
   }
 });
