@@ -218,6 +218,10 @@ export class HostedReplica {
   backlogAt = 0;
   /** A snapshot is about to replace the state: nothing is applied until its write is done. */
   installing = false;
+  /** The state machine is not ready for the next entry. */
+  isPreparing = false;
+  /** Index of the last entry that it was asked to prepare for. */
+  preparedIndex = 0;
   /** Snapshot requests in progress. */
   readonly fetches = new Set<symbol>();
   /** Last values reported by HostPorts.onLeader. */

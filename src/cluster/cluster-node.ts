@@ -488,6 +488,7 @@ export function byGroup(topology: StateMachine, contexts: Machine): StateMachine
   const of = (group: GroupId): StateMachine => (group === TOPOLOGY_GROUP ? topology : contexts);
   return {
     apply: (group, entry) => of(group).apply(group, entry),
+    prepare: (group, entry, ready) => group === TOPOLOGY_GROUP || contexts.prepare(group, entry, ready),
     bytesOf: (entry) => contexts.bytesOf(entry),
     restored: (group, meta) => of(group).restored(group, meta),
   };

@@ -11,6 +11,7 @@ export type { CostPosition, CostsQuery } from './window/costs.ts';
 export { ERASED_AT_ONCE } from './commands/erase-person.ts';
 export { authoredPage, type AuthoredCursor, type AuthoredQuery } from './window/authored.ts';
 export { callIdsOf } from './commands/erase-messages.ts';
+export { keyOfRingRow } from './records/idempotency.ts';
 export { decodeErasures, encodeErasures, ERASURES_MAX, erasuresOf, type ErasedRange } from './records/erasures.ts';
 export { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX } from './commands/drafts.ts';
 export { explain } from './window/explain-window.ts';

@@ -13,6 +13,7 @@ import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
 import { type Consistency, type Freshness, type ReadResult, type ReadVerb, type WindowAnswer, contextNotFound } from '../queries/index.ts';
+import { needsOf } from './read-ahead.ts';
 import { RenderCache } from './render-cache.ts';
 import { read } from './replica-reads.ts';
 import { stateOf } from './recall-need.ts';
@@ -88,6 +89,9 @@ export class ContextReads {
     const deadline = performance.now() + timeoutMs;
     if (!router.hosts(group)) return null;
     try {
+      const loading = machine.loader.load(id, needsOf(verb));
+      if (loading !== null) await loading;
+      if (!router.hosts(group)) return null;
       const isFresh = consistency === 'stale' || (afterVersion !== undefined && this.versionOf(id) >= afterVersion);
       if (!isFresh && !(await router.barrier(group, timeoutMs))) return null;
       if (verb.verb === 'slice') await this.nextSlice();
@@ -102,6 +106,8 @@ export class ContextReads {
       // This read found the damage. The replica is removed already, and others hold the same rows.
       if (error instanceof DamageError) return null;
       throw error;
+    } finally {
+      machine.loader.release(id);
     }
   }
 

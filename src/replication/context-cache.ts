@@ -4,6 +4,7 @@
  */
 import { LruCache } from '../base/lru-cache.ts';
 import { type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, isCold, MessageHeads, MessageIds, type Outcome, type RowKey } from '../contexts/index.ts';
+import type { KeyedRow } from '../storage/index.ts';
 import { isFiltered, KeyFilter } from './key-filter.ts';
 
 /** A slot holds the lengths of id, header and settings, a byte each, then the three. Longer ones are not cached. */
@@ -108,6 +109,8 @@ const PACKED_BYTES_MAX = 128 * 1024 * 1024;
 const ENTRY_BYTES = 1536;
 /** An entry that says there is no such context. */
 const ABSENT_BYTES = 256;
+/** A short row, with its array and its place in a map. */
+const ROW_BYTES = 256;
 
 export class CachedContext {
   /** null: there is no such context; undefined: not read yet. */
@@ -118,8 +121,10 @@ export class CachedContext {
   sawCreation = false;
   keyed: KeyFilter | null = null;
   openCall: KeyFilter | null = null;
-  /** The oldest row of the ring of idempotency keys, which every keyed write reads. */
-  ringRow: { readonly key: RowKey; readonly value: Uint8Array } | null = null;
+  /** The oldest idempotency keys, which every keyed write reads: rows of the ring by position, and answers by key. */
+  keyRows: Map<RowKey, Uint8Array> | null = null;
+  /** Rows that were loaded for the next read or command. */
+  messages: { readonly rows: ReadonlyMap<RowKey, Uint8Array>; readonly size: number } | null = null;
   ids: MessageIds | null = null;
   /** Rendered messages of the context (RenderCache in the service room). */
   rendered: { readonly size: number } | null = null;
@@ -128,12 +133,22 @@ export class CachedContext {
     return (this[table] ??= new KeyFilter(this.sawCreation));
   }
 
+  keepKeyRow(key: RowKey, value: Uint8Array): void {
+    // A copy, because an unwritten row is a view of shared memory.
+    (this.keyRows ??= new Map()).set(key, new Uint8Array(value));
+  }
+
+  keepMessages(rows: readonly KeyedRow[]): void {
+    const size = rows.reduce((sum, { value }) => sum + ROW_BYTES + value.length, 0);
+    this.messages = { rows: new Map(rows.map(({ key, value }) => [key, value])), size };
+  }
+
   get size(): number {
     if (this.header === null) return ABSENT_BYTES;
     const { pinned, excluded, replacementExcluded } = this.header?.window ?? { pinned: [], excluded: [], replacementExcluded: [] };
     const lists = 8 * (pinned.length + excluded.length + replacementExcluded.length + (this.header?.untrimmed.length ?? 0));
-    const keys = (this.keyed?.size ?? 0) + (this.openCall?.size ?? 0) + (this.ringRow?.value.length ?? 0);
-    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + keys + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
+    const keys = (this.keyed?.size ?? 0) + (this.openCall?.size ?? 0) + ROW_BYTES * (this.keyRows?.size ?? 0);
+    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + keys + (this.messages?.size ?? 0) + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
   }
 }
 
@@ -164,6 +179,12 @@ export class ContextCache extends LruCache<CachedContext> {
     return entry;
   }
 
+  /** The settings of a context, if they are cached. Adds no entry. */
+  configOf(context: string): ContextConfig | undefined {
+    const entry = this.get(context);
+    return entry === undefined ? this.packed.get(context)?.config : entry.config;
+  }
+
   heads(context: string): MessageHeads {
     return (this.entry(context).heads ??= new MessageHeads());
   }
@@ -177,13 +198,15 @@ export class ContextCache extends LruCache<CachedContext> {
     for (const [other, changed] of headers ?? []) {
       const entry = this.entry(other);
       entry.header = changed;
+      entry.messages = null;
       this.keep(other, entry);
     }
     const entry = this.entry(context);
+    entry.messages = null;
     if (entry.header === null && header !== null) Object.assign(entry, { sawCreation: true, keyed: null, openCall: null });
     for (const { table, key, value } of writes) {
       if (isFiltered(table) && value !== null) entry.filter(table).add(key);
-      else if (table === 'keyedRing' && key === entry.ringRow?.key) entry.ringRow = null;
+      if (table === 'keyed' || table === 'keyedRing') entry.keyRows?.delete(key);
     }
     if (header === null) {
       entry.heads?.dropAfter(entry.header?.lastSeq ?? 0);

@@ -11,7 +11,7 @@ import type { RowKey, Table } from '../contexts/index.ts';
 /** A context that is used only once is not worth a scan. */
 const MISSES_BEFORE_SCAN = 4;
 /** One miss scans at most one page, which bounds the work of a write. */
-const PAGE_KEYS = 256;
+export const PAGE_KEYS = 256;
 export const HASHES_MAX = 65_536;
 const EMPTY_BYTES = 256;
 const HASH_BYTES = 32;
@@ -37,6 +37,16 @@ export class KeyFilter {
   /** In bytes. */
   get size(): number {
     return EMPTY_BYTES + this.#hashes.size * HASH_BYTES;
+  }
+
+  /** No stored key has been read yet. */
+  get isUnread(): boolean {
+    return this.#state === 'partial' && this.#scannedTo === null;
+  }
+
+  /** The first stored keys, as a `KeyScan` for PAGE_KEYS gives them. */
+  addFirstPage(keys: readonly RowKey[]): void {
+    if (this.isUnread) this.#addPage(keys);
   }
 
   /** True only if no row has this key. */

@@ -9,7 +9,7 @@ export { contextPages, headerOf, keyPages, listedPages, rowsOf } from './group-r
 export type { NodeFacts } from './node-facts.ts';
 export { OfflineStore } from './offline-store.ts';
 export type { FreshGroup, KeptGroup, SoundGroup, Survey } from './offline-store.ts';
-export type { IdRange } from './row-scans.ts';
+export type { IdRange, KeyedRow } from './row-scans.ts';
 export { DamagedChunkError, rowsOfChunk, SnapshotError } from './snapshot-chunks.ts';
 export type { StagedSnapshot } from './snapshot-chunks.ts';
 export { Storage } from './storage.ts';

@@ -29,6 +29,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/raft/host-loop.test.ts',
     test: 'votes are sent only after they are durable',
   },
+  'stale-load': {
+    source: 'src/replication/machine.ts',
+    from: 'this.loader.outdate(write.context);',
+    to: '',
+    file: 'test/replication/context-loader.test.ts',
+    test: 'loads that race with writes and evictions change no answer and no row',
+  },
   'truncate-committed': {
     source: 'raft/log.ts',
     from: "from > this.#commit, 'I10'",

@@ -34,6 +34,8 @@ class Bench {
   poison: (() => void) | null = null;
   /** Writes that wait until what was sent has left; null: nothing waits. */
   behindSends: (() => void)[] | null = null;
+  /** Entries for which the machine is not ready at once, by their data; then the callbacks. */
+  readonly slow = new Map<string, (() => void) | null>();
   readonly #turns: (() => void)[] = [];
   readonly #writes: (() => void)[] = [];
 
@@ -59,6 +61,10 @@ class Bench {
           this.poison?.();
           this.applied.push(text(entry.data));
           return `did ${text(entry.data)}`;
+        },
+        prepare: (_group, { data }, ready) => {
+          if (this.slow.has(text(data))) this.slow.set(text(data), ready);
+          return !this.slow.has(text(data));
         },
         applyConf: (_group, _entry, now) => void this.confs.push(now),
         restored: (_group, meta) => void this.applied.push(`snapshot ${meta.index}`),
@@ -328,6 +334,30 @@ describe('host: persist, send, apply', () => {
     bench.settle();
     assert.deepEqual(bench.applied.slice(before), ['snapshot 50']);
     assert.equal(bench.storage.durableApplied(GROUP), 50);
+  });
+
+  it('a group waits for its machine, in order, while others go on', () => {
+    const bench = new Bench(THREE, {}, undefined, [GROUP, GROUP + 1]);
+    bench.slow.set('e3', null);
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2), entry(3, 2)], commit: 3 });
+    bench.deliver(2, { term: 2, index: 3, logTerm: 2, entries: [entry(4, 2)], commit: 4 });
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2)], commit: 2 }, GROUP + 1);
+    assert.deepEqual(bench.applied, ['e2', 'e2']);
+    assert.equal(bench.status().applied, 2);
+    bench.slow.get('e3')?.();
+    bench.settle();
+    assert.deepEqual(bench.applied, ['e2', 'e2', 'e3', 'e4']);
+  });
+
+  it('an entry that waits for its machine gives way to a snapshot', () => {
+    const bench = new Bench(THREE);
+    bench.slow.set('e2', null);
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2)], commit: 2 });
+    bench.deliver(2, { type: MessageType.snapshot, term: 2, index: 50, logTerm: 2, commit: 50 });
+    bench.deliver(2, { term: 2, index: 50, logTerm: 2, entries: [entry(51, 2)], commit: 51 });
+    bench.slow.get('e2')?.();
+    bench.settle();
+    assert.deepEqual(bench.applied, ['snapshot 50', 'e51']);
   });
 
   it('a commit index alone starts no write and joins the next one', () => {

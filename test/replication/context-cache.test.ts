@@ -5,50 +5,14 @@ import { setImmediate as turn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
-import { COMMAND_FORMAT, encodeCommand, setStamp, withChangeIndex, type Command, type Outcome, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, encodeCommand, setStamp, type Command } from '../../src/contexts/index.ts';
 import { archiveState, archiveStateWrite } from '../../src/contexts/records/index.ts';
 import { ContextCache, PackedContexts } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
-import { created, MemoryRows, append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
+import { created, append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
+import { MemoryStorage, PlainRows } from './memory-storage.ts';
 
 const CONTEXTS = ['a', 'b', 'c', 'd', ...Array.from({ length: 36 }, (_, i) => `e${i}`)];
-
-/** Rows of all groups in memory, as Machine needs them of Storage. */
-class MemoryStorage {
-  readonly rows = new Map<string, Uint8Array>();
-  reads = 0;
-
-  get(_group: number, table: Table, context: string, key: RowKey): Uint8Array | undefined {
-    this.reads++;
-    return this.rows.get(`${table}|${context}|${key}`);
-  }
-
-  put(_group: number, { table, context, key, value }: Write): void {
-    if (value === null) this.rows.delete(`${table}|${context}|${key}`);
-    else this.rows.set(`${table}|${context}|${key}`, Uint8Array.from(value));
-  }
-
-  async keys(_group: number, table: Table, context: string, { after, limit }: { after: RowKey | null; limit: number }): Promise<RowKey[]> {
-    const prefix = `${table}|${context}|`;
-    const keys = [...this.rows.keys()].filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
-    return keys.sort().filter((key) => after === null || key > after).slice(0, limit);
-  }
-
-  stateHash(): number {
-    return 0;
-  }
-
-  setStateHash(): void {
-    // Other tests compare hashes.
-  }
-}
-
-/** What a Machine stores, without its cache. All entries of these tests have the index 1. */
-class PlainRows extends MemoryRows {
-  protected override decided(command: Command, outcome: Outcome): Outcome {
-    return withChangeIndex(this, { command, outcome, format: this.format, index: 1 });
-  }
-}
 
 function machineWith(bytesMax?: number, packedBytesMax?: number): { readonly storage: MemoryStorage; readonly machine: Machine; readonly run: (command: Command) => unknown } {
   const storage = new MemoryStorage();

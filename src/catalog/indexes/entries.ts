@@ -74,8 +74,11 @@ export function hasCalls(context: StoredContext | null): context is StoredContex
 }
 
 /** The entry without its calls, and the name of the context's application. */
-export function describe({ id, header, rows }: StoredContext): { entry: Entry; app: string } {
-  const config = rows.config(id) ?? null;
+export function describe(
+  { id, header, rows }: StoredContext,
+  known?: ContextConfig,
+): { entry: Entry; app: string } {
+  const config = known ?? rows.config(id) ?? null;
   const app = labelledFields(config).get(APP_FIELD);
   const { updatedAt } = header;
   const endsAt = expiresAt(header, config);

@@ -1,6 +1,6 @@
 /** The indexes of one replica: builds them, follows its changed contexts, and reads their rows. */
 import type { TimeSlices } from '../../base/time-slices.ts';
-import type { ModelCall } from '../../contexts/index.ts';
+import type { ContextConfig, ModelCall } from '../../contexts/index.ts';
 import type { DerivedRange, DerivedRow, DerivedRows, Storage } from '../../storage/index.ts';
 import { headerOf } from '../../storage/index.ts';
 import { type Prices, lacksModel } from '../../prices/index.ts';
@@ -16,6 +16,7 @@ const ADDED_CALLS_MAX = 1000;
 /** Shared by the groups of a node. */
 export interface IndexParts {
   readonly storage: Pick<Storage, 'get' | 'contexts'>;
+  readonly cachedConfig?: ((context: string) => ContextConfig | undefined) | undefined;
   /** Checksum of all that the rows depend on besides the state. */
   readonly basis: number;
   readonly loadPrices: () => Promise<Prices>;
@@ -157,7 +158,7 @@ export class GroupIndex {
       const after = purgedEntry(headerOf(storage, this.#group, id));
       return batch.replace(id, { before: known.entry, after, app: '' });
     }
-    const { entry, app } = describe(context);
+    const { entry, app } = describe(context, this.#parts.cachedConfig?.(id));
     const isBilled = prices !== null && hasCalls(context);
     const calls = isBilled ? await sumCalls(context, known, { prices, slices }) : entry.calls;
     batch.replace(id, { before: known.entry, after: { ...entry, calls }, app });

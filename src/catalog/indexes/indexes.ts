@@ -38,6 +38,8 @@ export interface IndexesOptions {
     Storage,
     'get' | 'contexts' | 'groups' | 'derived' | 'spaceState' | 'hasRoomToIndex'
   >;
+  /** Settings that are in memory, which spare a read. */
+  readonly cachedConfig?: IndexParts['cachedConfig'];
   readonly prices: OwnPrices;
   readonly logger: JobLog & { readonly info: JobLog['warn'] };
 }
@@ -58,6 +60,7 @@ export class Indexes {
     this.job = new Job('indexes', options.logger);
     this.#parts = {
       storage: options.storage,
+      cachedConfig: options.cachedConfig,
       basis: crc32(JSON.stringify([LAYOUT_VERSION, priceTableVersion(), [...options.prices]])),
       loadPrices: Prices.loader(options.prices),
       slices: new TimeSlices(SLICE_MS),

@@ -28,6 +28,10 @@ export interface KeyedAnswer extends ValueOf<typeof KEYED_ANSWER> {}
 export const { encode: encodeKeyed, decode: decodeKeyed } = row(KEYED_ANSWER);
 const { encode: encodeRing, decode: decodeRing } = row(record({ stampMs: UINT, key: STRING }));
 
+export function keyOfRingRow(value: Uint8Array): string | undefined {
+  return decodeRing(value)?.key;
+}
+
 /** The first answer under this key, if it has not expired. */
 export function findAnswer(target: Target, key: string): KeyedAnswer | null {
   const { keyedNewest, keyedOldest } = target.header;

@@ -308,6 +308,11 @@ export class SimNode {
       },
       machine: {
         apply: (group, entry) => this.#apply(storage, group, entry),
+        prepare: (_group, { index }, ready) => {
+          const isSlow = index % 7 === 0;
+          if (isSlow) this.#later(own, index % 4, ready);
+          return !isSlow;
+        },
         applyConf: (group, entry, conf) => {
           clock.note(entry.index);
           memberships.applied(group, entry.index, conf);

@@ -1,0 +1,29 @@
+/** The messages that a read will probably take from storage, so that they can be loaded at once. */
+import type { ReadVerb } from '../queries/index.ts';
+import type { Needs } from '../replication/index.ts';
+
+export function needsOf(verb: ReadVerb): Needs {
+  switch (verb.verb) {
+    case 'window':
+      // Most conditional reads get no messages.
+      if (verb.query.atVersion !== null || verb.query.ifNoneMatch !== null) return {};
+      return unlessRendered(({ window, lastSeq }) => [window.firstSeq, lastSeq]);
+    case 'tail':
+      return unlessRendered(({ lastSeq }) => {
+        const to = Math.min(verb.toSeq ?? lastSeq, lastSeq) - verb.offset;
+        return [Math.max(1, to - verb.limit + 1), to];
+      });
+    case 'messages': {
+      const { fromSeq, toSeq, limit, afterVersion } = verb.query;
+      if (afterVersion !== null) return {};
+      return { messages: () => [fromSeq, Math.min(toSeq ?? Infinity, fromSeq + limit - 1)] };
+    }
+    default:
+      return {};
+  }
+}
+
+/** A context with cached texts renders only its new messages. */
+function unlessRendered(range: NonNullable<Needs['messages']>): Needs {
+  return { messages: (header, entry) => (entry.rendered === null ? range(header, entry) : null) };
+}
