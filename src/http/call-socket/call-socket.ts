@@ -44,8 +44,7 @@ export class CallSocket implements Carrier {
   #receive(message: Buffer): void {
     const webSocket = this.#webSocket;
     if (webSocket.readyState !== webSocket.OPEN) return;
-    const isFull = this.#responses.size >= CALLS_MAX;
-    const call = isFull ? `at most ${CALLS_MAX} calls may be open` : decodeCall(message);
+    const call = this.#isFull() ? `at most ${CALLS_MAX} calls may be open` : decodeCall(message);
     if (typeof call === 'string') return webSocket.close(POLICY_VIOLATION, call);
     const response = new CarriedResponse(call.id, this.#send);
     this.#responses.add(response);
@@ -54,12 +53,18 @@ export class CallSocket implements Carrier {
     this.#route(request as unknown as IncomingMessage, response as unknown as ServerResponse);
   }
 
+  #isFull(): boolean {
+    if (this.#responses.size < CALLS_MAX) return false;
+    return [...this.#responses].filter(({ hasEnded }) => !hasEnded).length >= CALLS_MAX;
+  }
+
   readonly #send: SendMessage = (head, bytes, written) => {
     const webSocket = this.#webSocket;
     this.#cork();
-    webSocket.send(Buffer.concat([encodeHead(head), bytes]), () => {
+    webSocket.send(Buffer.concat([encodeHead(head), bytes]), (error) => {
       if (webSocket.isPaused && webSocket.bufferedAmount <= UNREAD_BYTES_MAX) webSocket.resume();
-      written?.();
+      // After an error the socket closes, which ends its responses.
+      if (!error) written?.();
     });
     if (webSocket.bufferedAmount > UNREAD_BYTES_MAX) webSocket.pause();
   };

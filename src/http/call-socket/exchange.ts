@@ -4,6 +4,7 @@
  */
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { Readable, Writable } from 'node:stream';
+import { SMALL_BYTES } from '../hooks/body-place.ts';
 import type { AnswerHead, CarriedCall } from './messages.ts';
 
 /** A larger answer goes in pieces, so that it does not hold up the others. */
@@ -38,7 +39,7 @@ export class CarriedRequest extends Readable {
   }
 }
 
-/** Sends a message. `written` is called once it has left the process. */
+/** Sends a message. `written` is called once it has left the process, and never if it fails. */
 export type SendMessage = (head: AnswerHead, bytes: Buffer, written?: () => void) => void;
 
 export class CarriedResponse extends Writable {
@@ -57,6 +58,11 @@ export class CarriedResponse extends Writable {
     super();
     this.#id = id;
     this.#sendMessage = sendMessage;
+  }
+
+  /** Its last message is queued, so the client may have it already. */
+  get hasEnded(): boolean {
+    return this.#hasEnded;
   }
 
   getHeaders(): OutgoingHttpHeaders {
@@ -106,6 +112,8 @@ export class CarriedResponse extends Writable {
   }
 
   override _final(done: () => void): void {
+    // A large answer counts against the bound of memory until it is closed.
+    if (this.#hasBegun || this.#held.length > SMALL_BYTES) return this.#sendHeld('whole', done);
     this.#sendHeld('whole');
     done();
   }
