@@ -63,9 +63,17 @@ test('a fetch that was passed or replaced gets every call, also of a tenant', as
   assert.equal(mock.callCount(), 1);
 });
 
-test('a fetch from outside a sandbox gets every call', () => {
-  const foreign: typeof fetch = runInNewContext('(function fetch() {})');
-  assert.equal(quicken(foreign), foreign);
+test('a fetch from outside a sandbox gets every call', async (t) => {
+  // It has the source of Node's own, as in Jest.
+  const foreign: typeof fetch = runInNewContext('(...all) => own(...all)', { own: fetch });
+  const source = String(fetch);
+  const { mock } = t.mock.method(Function.prototype, 'toString', () => source);
+  const send = quicken(foreign);
+  mock.restore();
+  const deadline = { signal: t.signal, onAbort: null };
+  const attempt = { method: 'GET', headers: {}, body: null, deadline, mayShareConnection: true };
+  const answer = await send(`${baseUrl}/v1/headers`, attempt);
+  assert.equal(await usedFetch(answer.text().then(JSON.parse)), true);
 });
 
 /** Whether the first call of a new process used `fetch`, and whether it stays so. */
