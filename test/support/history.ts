@@ -19,6 +19,7 @@ export class History {
   readonly staleReads: string[] = [];
   reads = 0;
   private readonly contexts: readonly string[];
+  private readonly send: typeof call;
   private readonly written: Written[] = [];
   /** Highest acknowledged seq by context. */
   private readonly acked = new Map<string, number>();
@@ -27,7 +28,8 @@ export class History {
   private readonly running: Promise<void>[] = [];
 
   /** The contexts exist and are empty. */
-  constructor(contexts: readonly string[]) {
+  constructor(contexts: readonly string[], send = call) {
+    this.send = send;
     this.contexts = contexts;
   }
 
@@ -55,7 +57,7 @@ export class History {
   async append(url: string, id: string): Promise<void> {
     const text = `${id} ${this.number++}`;
     const body = { message: { role: 'user', parts: [{ type: 'text', text }] } };
-    const answer = await call(`${url}/v1/contexts/${id}/messages`, 'POST', body).catch(() => null);
+    const answer = await this.send(`${url}/v1/contexts/${id}/messages`, 'POST', body).catch(() => null);
     if (answer?.status === 201) {
       const seq = Number(answer.json['seq']);
       this.written.push({ id, text, via: url, seq });

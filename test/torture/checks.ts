@@ -7,6 +7,7 @@ import { storedId } from '../../src/contexts/index.ts';
 import { call, type Answer } from '../support/processes.ts';
 import type { Client } from './client.ts';
 import type { Event } from './journal.ts';
+import { TAIL_KEEP } from './losses.ts';
 import { textMarksIn, type Marker } from './markers.ts';
 import { hasVersion, lineOf, linesOf, logOf, messagesIn, passagesIn, showsLog } from './model.ts';
 import type { Conversation, State } from './model.ts';
@@ -18,6 +19,8 @@ const CURRENT = `SELECT convert_from(body, 'UTF8') AS text FROM messages
 const ALL_TEXTS = `SELECT encode(body, 'escape') || coalesce(parts::text, '') AS text FROM messages
   UNION ALL SELECT words::text FROM message_words`;
 const IMAGE_PAGES = `SELECT encode(bytes, 'base64') AS text FROM fastpaca_image_pages`;
+/** More than a node keeps, so that some tails need the archive. */
+const TAIL_LIMIT = TAIL_KEEP + 4;
 
 type Read = [Event, path: string, shows: (json: Answer['json'], state: State) => boolean];
 
@@ -56,6 +59,10 @@ export function readsOf({ id, path, state }: Conversation) {
     showsPassages(json, then) &&
     (!then.hasSummaries || showsSummary(json, then)) &&
     messagesIn(json).every((one) => one.seq === undefined || linesOf(then).includes(lineOf(one)));
+  // A tail has no version.
+  const isTail: Read[2] = (json, then) =>
+    'messages' in json &&
+    messagesIn(json).map(lineOf).join() === linesOf(then).slice(-TAIL_LIMIT).join();
   const isRecall: Read[2] = ({ error, passages, searched }, then) => {
     if (then.status === 'tombstoned') return error === 'context_tombstoned';
     // On a slow machine, a recall may reach its time limit and say so.
@@ -66,6 +73,7 @@ export function readsOf({ id, path, state }: Conversation) {
     context: ['context read', path, isContext],
     log: ['log read', `${path}/messages?limit=1000&attachments=links`, showsLog],
     window: ['window read', `${path}/context?attachments=links`, isWindow],
+    tail: ['tail read', `${path}/tail?limit=${TAIL_LIMIT}&attachments=links`, isTail],
     recall: ['recall', `/v1/recall?context=${id}&q=${word}`, isRecall],
   } satisfies Record<string, Read>;
 }

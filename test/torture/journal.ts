@@ -37,7 +37,8 @@ const GATEWAY_OPERATIONS = [
   ] as const),
 ];
 const CHECKS = [
-  ...(['context read', 'log read', 'window read', 'recall', 'file read', 'file gone'] as const),
+  ...(['context read', 'log read', 'window read', 'tail read'] as const),
+  ...(['recall', 'file read', 'file gone'] as const),
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
   ...(['job archive is ok', 'rollback in a log'] as const),
@@ -58,6 +59,12 @@ const FEED_CHECKS = [
   ...(['feed reports each write', 'feed reports each deletion', 'feed reports an expiry'] as const),
   ...(['feed reports a restore', 'feed waits for the upgrade', 'listing equals feed'] as const),
 ];
+const BY_SOCKET = ['append by socket', 'window by socket', 'tail by socket'] as const;
+const CARRIERS = [
+  ...(['append by HTTP', 'window by HTTP', 'tail by HTTP'] as const),
+  ...BY_SOCKET,
+  'call broken on a socket' as const,
+];
 /** Commits that a failover must have lost, or it has tested little. */
 const LOSSES = [
   ...(['message lost', 'message lost that was due for a trim', 'edit or removal lost'] as const),
@@ -70,9 +77,10 @@ const FAILOVER_COURSES = [
   ...(['failover called off'] as const),
 ];
 const FAILOVERS = [...FAILOVER_COURSES, ...LOSSES, 'failover repaired' as const];
-const EVENTS = [...OPERATIONS, ...GATEWAY_OPERATIONS, ...FAILOVERS, ...CHECKS, ...FEED_CHECKS];
+const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, CARRIERS, FAILOVERS, CHECKS, FEED_CHECKS].flat();
 const OPTIONAL = new Set<Event>([
   ...FAILOVER_COURSES,
+  'call broken on a socket',
   'feed reports a restore',
   'feed waits for the upgrade',
 ]);
@@ -101,6 +109,10 @@ export class Journal {
   /** Operations and checks that have not occurred yet. */
   get missing(): Event[] {
     return EVENTS.filter((event) => this.counts.get(event) === 0 && !OPTIONAL.has(event));
+  }
+
+  get hasSocketAnswered(): boolean {
+    return BY_SOCKET.some((event) => this.counts.get(event) !== 0);
   }
 
   /** The failovers so far have not lost every kind of commit. */
@@ -185,6 +197,7 @@ export class Journal {
       [head, '|---|--:|--:|--:|--:|--:|', ...faults].join('\n'),
       [row('Operation', 'Done'), '|---|--:|', ...OPERATIONS.map(counted)].join('\n'),
       [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
+      [row('Carrier', 'Calls'), '|---|--:|', ...CARRIERS.map(counted)].join('\n'),
       [row('Failovers', 'Count'), '|---|--:|', ...FAILOVERS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
       [row('Feed', 'Count'), '|---|--:|', ...FEED_CHECKS.map(counted)].join('\n'),
