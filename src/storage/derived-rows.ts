@@ -110,6 +110,25 @@ export class DerivedRows {
     return value === undefined ? undefined : this.#checked(key, value ?? NO_VALUE);
   }
 
+  /** As `get`, by an iterator: many reads by key would make LevelDB compact its files. */
+  async getMany(names: readonly string[]): Promise<(Uint8Array | undefined)[]> {
+    const start = keyOf(this.#store.id, '');
+    const values: (Uint8Array | undefined)[] = [];
+    const iterator = this.#disk.db.iterator({ gte: start, lt: endOf(start) });
+    try {
+      for (const name of names) {
+        const key = keyOf(this.#store.id, name);
+        iterator.seek(key);
+        const [[found, value] = [NO_VALUE, NO_VALUE]] = await iterator.nextv(1);
+        values.push(equalBytes(found, key) ? this.#checked(key, value) : undefined);
+      }
+    } finally {
+      await iterator.close();
+    }
+    this.#assertValid();
+    return values;
+  }
+
   async scan(range: DerivedRange): Promise<DerivedRow[]> {
     const { prefix, above, below, descending = false, limit } = range;
     const { id } = this.#store;

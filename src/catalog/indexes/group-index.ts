@@ -6,6 +6,7 @@ import { headerOf } from '../../storage/index.ts';
 import { type Prices, lacksModel } from '../../prices/index.ts';
 import { describe, hasCalls, purgedEntry, readContext, sumCalls, type Known } from './entries.ts';
 import { IndexBatch, type ContextCounts } from './index-batch.ts';
+import type { Entry } from './layout.ts';
 import { ENTRIES, ENTRY_ROW, positionOf, QUEUES, SUMMARY_KEY, SUMMARY_ROW } from './layout.ts';
 
 const BATCH_CONTEXTS = 256;
@@ -130,9 +131,10 @@ export class GroupIndex {
   ): Promise<void> {
     const { slices, basis } = this.#parts;
     const batch = new IndexBatch(this.rows, this.counts);
-    for (const context of contexts) {
+    const stored = isNew ? [] : await this.rows.getMany(contexts.map((id) => ENTRIES + id));
+    for (const [i, context] of contexts.entries()) {
       while (slices.isOver) await slices.next();
-      await this.#derive(context, batch, isNew);
+      await this.#derive(context, batch, ENTRY_ROW.decode(stored[i]));
     }
     const rows = batch.rows();
     const { lost, ...counts } = batch.counts;
@@ -143,25 +145,25 @@ export class GroupIndex {
     this.#earliest.clear();
   }
 
-  async #derive(id: string, batch: IndexBatch, isNew: boolean): Promise<void> {
+  async #derive(id: string, batch: IndexBatch, before: Entry | null): Promise<void> {
     const { storage, slices, loadPrices } = this.#parts;
     const context = readContext(storage, this.#group, id);
     const prices = this.#prices;
     if (prices === null && hasCalls(context)) {
       this.#prices = await loadPrices();
-      return this.#derive(id, batch, isNew);
+      return this.#derive(id, batch, before);
     }
-    const known = isNew ? { entry: null, added: [] } : this.known(id);
+    const known = { entry: before, added: this.#added.get(id) ?? [] };
     this.#added.delete(id);
     this.rows.take(id);
     if (context === null) {
       const after = purgedEntry(headerOf(storage, this.#group, id));
-      return batch.replace(id, { before: known.entry, after, app: '' });
+      return batch.replace(id, { before, after, app: '' });
     }
     const { entry, app } = describe(context, this.#parts.cachedConfig?.(id));
     const isBilled = prices !== null && hasCalls(context);
     const calls = isBilled ? await sumCalls(context, known, { prices, slices }) : entry.calls;
-    batch.replace(id, { before: known.entry, after: { ...entry, calls }, app });
+    batch.replace(id, { before, after: { ...entry, calls }, app });
   }
 }
 
