@@ -1,6 +1,6 @@
 /** The messages that a read will probably take from storage, so that they can be loaded at once. */
 import type { ReadVerb } from '../queries/index.ts';
-import type { Needs } from '../replication/index.ts';
+import type { CachedContext, Needs } from '../replication/index.ts';
 
 export function needsOf(verb: ReadVerb): Needs {
   switch (verb.verb) {
@@ -16,11 +16,25 @@ export function needsOf(verb: ReadVerb): Needs {
     case 'messages': {
       const { fromSeq, toSeq, limit, afterVersion } = verb.query;
       if (afterVersion !== null) return {};
-      return { messages: () => [fromSeq, Math.min(toSeq ?? Infinity, fromSeq + limit - 1)] };
+      const to = Math.min(toSeq ?? Infinity, fromSeq + limit - 1);
+      return {
+        messages: (header, entry) =>
+          isInUse(entry) && isShort(fromSeq, Math.min(to, header.lastSeq)) ? null : [fromSeq, to],
+      };
     }
     default:
       return {};
   }
+}
+
+/** Its newest messages are probably in LevelDB's memory, where a read by key does no harm. */
+function isInUse({ sawCreation, hasLoadedMessages }: CachedContext): boolean {
+  return sawCreation || hasLoadedMessages;
+}
+
+/** Such a page costs less by keys than by an iterator. */
+function isShort(from: number, to: number): boolean {
+  return to - from < 32;
 }
 
 /** A context with cached texts renders only its new messages. */

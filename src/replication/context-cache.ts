@@ -125,6 +125,7 @@ export class CachedContext {
   keyRows: Map<RowKey, Uint8Array> | null = null;
   /** Rows that were loaded for the next read or command. */
   messages: { readonly rows: ReadonlyMap<RowKey, Uint8Array>; readonly size: number } | null = null;
+  hasLoadedMessages = false;
   ids: MessageIds | null = null;
   /** Rendered messages of the context (RenderCache in the service room). */
   rendered: { readonly size: number } | null = null;
@@ -140,6 +141,7 @@ export class CachedContext {
 
   keepMessages(rows: readonly KeyedRow[]): void {
     const size = rows.reduce((sum, { value }) => sum + ROW_BYTES + value.length, 0);
+    this.hasLoadedMessages = true;
     this.messages = { rows: new Map(rows.map(({ key, value }) => [key, value])), size };
   }
 

@@ -5,6 +5,7 @@
 export { archivedRecords, TrimmedContexts } from './archived-copy.ts';
 export { GroupBackups } from './backups.ts';
 export { StateComparison } from './comparison.ts';
+export type { CachedContext } from './context-cache.ts';
 export type { Needs } from './context-loader.ts';
 export type { SavedPage } from './image-copy.ts';
 export { Machine } from './machine.ts';
