@@ -36,7 +36,7 @@ import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { markCopied } from '../plan/copies.ts';
 import { markStored, planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
-import { SEARCHED_MAX } from '../plan/log-changes.ts';
+import { promptOf, SEARCHED_MAX } from '../plan/log-changes.ts';
 import { keyedAnswer } from '../plan/retries.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import {
@@ -258,7 +258,8 @@ export class AppSearch {
       const count = info.last_seq - hit.seq + 1;
       if (count < 1 || count > SEARCHED_MAX) continue;
       const isDetached = this.#hits.some(({ mark }) => mark === detachedKeyOf(hit.answer));
-      const log = await conversation.logEnd(count + (isDetached ? NEAR_MESSAGES : before));
+      const older = isDetached ? NEAR_MESSAGES : before;
+      const log = await conversation.logEnd(count + older, promptOf(this.#messages).length);
       const anchor = isDetached ? anchorAtQuestion(hit, log, this.#messages) : hit;
       const last = log.messages.find(({ seq }) => seq === anchor?.seq);
       if (anchor && last) return { conversation, info, log, anchor, last };
@@ -269,6 +270,7 @@ export class AppSearch {
   /** The messages to store in `context` (null: a new one), with copies from others marked. */
   #messagesFor(context: string | null): readonly SentMessage[] {
     const elsewhere = this.#hits.filter((hit) => hit.context !== context);
+    if (elsewhere.length === 0) return this.#messages;
     const recorded = newestRecorded(this.#hasher.answers, elsewhere);
     return recorded ? markCopied(this.#messages, 0, recorded.end) : this.#messages;
   }

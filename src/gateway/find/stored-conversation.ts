@@ -20,8 +20,8 @@ import { receiptOf } from '../end/receipt.ts';
 
 /** Messages of a first page. Further pages grow to MESSAGES_MAX. */
 const FIRST_PAGE = 16;
-/** Nearly all system prompts have fewer messages. */
-const SHORT_PROMPT = 4;
+/** Nearly all system prompts have at most so many messages. */
+const SHORT_PROMPT = 3;
 
 export const EMPTY_LOG: LogEnd = { prompt: [], messages: [], isWhole: true };
 
@@ -59,11 +59,14 @@ export class StoredConversation {
     );
   }
 
-  /** The system prompt, and at least `count` of the newest messages if there are so many. */
-  async logEnd(count: number): Promise<LogEnd> {
+  /**
+   * The system prompt, and at least `count` of the newest messages if there are so many.
+   * `promptLength` is a guess that saves reading if it is right, and changes no result.
+   */
+  async logEnd(count: number, promptLength = SHORT_PROMPT): Promise<LogEnd> {
     const { messages, isWhole, mayHaveFiles } = await this.#newest(count);
     // The prompt is compared with its files, the other messages without.
-    const prompt = isWhole && !mayHaveFiles ? promptOf(messages) : await this.#prompt();
+    const prompt = isWhole && !mayHaveFiles ? promptOf(messages) : await this.#prompt(promptLength);
     const promptEnd = prompt.at(-1)?.seq ?? 0;
     const others = messages.filter(({ seq }) => seq > promptEnd);
     return { prompt, messages: others, isWhole: isWhole || others.length < messages.length };
@@ -184,12 +187,12 @@ export class StoredConversation {
     return { messages, isWhole, mayHaveFiles };
   }
 
-  async #prompt(): Promise<StoredMessage[]> {
-    const first = async (limit: number) =>
-      (await this.#page({ fromSeq: 1, limit, files: 'inline' })).messages;
-    const opening = await first(SHORT_PROMPT);
-    const mayGoOn = opening.length === SHORT_PROMPT && opening.every(isSystem);
-    return promptOf(mayGoOn ? await first(PROMPT_MAX) : opening);
+  async #prompt(likelyLength: number): Promise<StoredMessage[]> {
+    const limit = likelyLength + 1;
+    const { messages } = await this.#page({ fromSeq: 1, limit, files: 'inline' });
+    const mayGoOn = messages.length === limit && limit < PROMPT_MAX && messages.every(isSystem);
+    if (!mayGoOn) return promptOf(messages);
+    return this.#prompt(likelyLength < SHORT_PROMPT ? SHORT_PROMPT : PROMPT_MAX - 1);
   }
 
   #page(range: Parameters<ContextService['typed']['page']>[1]) {

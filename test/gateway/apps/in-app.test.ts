@@ -227,3 +227,13 @@ test('a match that only an unreadable archive has gives way to a new conversatio
   const history = await ask('cold', [user('Q1'), assistant('A1'), user('Q2')], 'A2');
   assert.deepEqual(await textsIn('cold'), [textsOf(history)]);
 });
+
+test('a request with a shorter system prompt replaces all of the stored one', async () => {
+  for (const length of [2, 3, 6]) {
+    const app = `shorter-${length}`;
+    const prompt = Array.from({ length }, (_, i) => system(`S${i}`));
+    const history = (await chat(app, 2, prompt)).slice(length);
+    const last = await ask(app, [system('T'), ...history, user('Q3')], 'A3');
+    assert.deepEqual(await textsIn(app), [textsOf(last)]);
+  }
+});
