@@ -23,6 +23,7 @@ export { createSettings } from './messages.ts';
 export type { ModelBody, OnWait, WaitingBody } from './model-body.ts';
 export { listBytes, splitList, splitMessages, WireMessage, type MessageList } from './model-messages.ts';
 export { ModelRequest, type RequestParts } from './model-request.ts';
+export type { Prefixes } from './prefixes.ts';
 export { ModelUpload } from './model-upload.ts';
 export { parseRestoreStep, RESTORE_BODY } from './restore-step.ts';
 export { savingsJson } from './savings.ts';

@@ -1,17 +1,20 @@
 /** A request for a model in JSON. Its members go to the upstream as they were written. */
-import { createHash } from 'node:crypto';
 import type { JsonObject, Span } from '../base/json.ts';
 import { ModelBody, PARSED_WEIGHT, type OnWait } from './model-body.ts';
 import { joinMessages, splitMessages, WireMessage, type MessageList } from './model-messages.ts';
+import { Prefixes } from './prefixes.ts';
 import { JsonScanner, parseFields } from './scanner.ts';
 
 /** Schemas of tools nest deeply. Messages that are stored have the node's own limit. */
 const DEPTH_MAX = 512;
 /** A dropped request keeps its smallest members, such as its model, up to this sum. */
 const LASTING_BYTES_MAX = 16 * 1024;
-/** A smaller request is read faster than its prefixes are hashed. */
-const PREFIXED_BYTES_MIN = 32 * 1024;
+/** A smaller request is read so fast that its prefixes are not worth caching. */
+const PREFIXED_BYTES_MIN = 8 * 1024;
 const PREFIXES_MAX = 64;
+/** A list with more messages is split only when it is read: they take far more memory than their bytes. */
+const EARLY_MESSAGES_MAX = 1024;
+const DIGEST_CHARS = 32;
 const EMPTY_LIST = Buffer.from('[]');
 
 export interface RequestParts {
@@ -23,6 +26,8 @@ export interface RequestParts {
 interface ListSpan extends Span {
   /** Of its last elements. */
   readonly lastStarts: readonly number[];
+  /** Null if there are too many. */
+  readonly messages: MessageList | null;
 }
 
 interface Replacement extends Partial<RequestParts> {
@@ -38,10 +43,6 @@ interface Options {
 
 export class ModelRequest extends ModelBody implements RequestParts {
   readonly type = 'application/json';
-  /** Equal for a request and its retries. */
-  readonly digest: string;
-  /** Digests of a large request's bytes before each of its last messages, newest first. */
-  readonly prefixes: readonly string[];
   /** Of the messages as the program wrote them. */
   readonly messageBytes: number;
   /** The upstream gets only a part of the history. */
@@ -51,9 +52,11 @@ export class ModelRequest extends ModelBody implements RequestParts {
   readonly #bytes: number;
   /** The JSON of each member for the upstream. */
   readonly #texts: Map<string, Buffer>;
+  #prefixes: Prefixes;
+  #digest: string | undefined;
   #fields: JsonObject;
   #list: Buffer;
-  #messages: MessageList | null = null;
+  #messages: MessageList | null;
   #replacement: Buffer | null = null;
   #withOmissions: Buffer | null = null;
   #beforeDrop: (() => unknown) | null = null;
@@ -71,10 +74,20 @@ export class ModelRequest extends ModelBody implements RequestParts {
     if (span !== null) this.#texts.set(member, this.#list);
     this.#member = member;
     this.#bytes = bytes.length + PARSED_WEIGHT * others.length;
-    const { digest, prefixes } = digestsOf(bytes, span?.lastStarts ?? []);
-    this.digest = digest;
-    this.prefixes = prefixes;
+    const hasPrefixes = span !== null && bytes.length >= PREFIXED_BYTES_MIN;
+    this.#prefixes = new Prefixes(bytes, hasPrefixes ? span.lastStarts.toReversed() : []);
+    this.#messages = span?.messages ?? null;
     this.messageBytes = this.#list.length;
+  }
+
+  /** Equal for a request and its retries. Computed late, so that one pass serves the prefixes too. */
+  get digest(): string {
+    return (this.#digest ??= this.#prefixes.digest().slice(0, DIGEST_CHARS));
+  }
+
+  /** The bytes of a large request before each of its last messages. None once it is dropped. */
+  get prefixes(): Prefixes {
+    return this.#prefixes;
   }
 
   /** As the program sent them. A dropped request lacks the large ones. */
@@ -145,6 +158,8 @@ export class ModelRequest extends ModelBody implements RequestParts {
     const bySize = Object.entries(this.#fields).toSorted(([a], [b]) => bytesOf(a) - bytesOf(b));
     let room = LASTING_BYTES_MAX;
     this.#fields = Object.fromEntries(bySize.filter(([name]) => (room -= bytesOf(name)) >= 0));
+    this.#digest = this.digest;
+    this.#prefixes = new Prefixes(EMPTY_LIST, []);
     this.#texts.clear();
     this.#list = EMPTY_LIST;
     this.#messages = null;
@@ -168,24 +183,16 @@ function listIn(bytes: Buffer, member: string): ListSpan | null {
 function scanList(scanner: JsonScanner): ListSpan {
   const start = scanner.position;
   const lastStarts: number[] = [];
+  let messages: WireMessage[] | null = [];
   scanner.open();
   while (scanner.nextElement()) {
-    if (lastStarts.push(scanner.position) > PREFIXES_MAX) lastStarts.shift();
+    const from = scanner.position;
+    if (lastStarts.push(from) > PREFIXES_MAX) lastStarts.shift();
     scanner.skipValue();
+    if (messages?.length === EARLY_MESSAGES_MAX) messages = null;
+    messages?.push(new WireMessage(scanner.bytes, from, scanner.position));
   }
-  return { start, end: scanner.position, lastStarts };
-}
-
-/** Hashes the bytes once, for the whole and for the prefixes with these ends. */
-function digestsOf(bytes: Buffer, ends: readonly number[]) {
-  const hash = createHash('sha256');
-  const prefixes: string[] = [];
-  let start = 0;
-  for (const end of bytes.length < PREFIXED_BYTES_MIN ? [] : ends) {
-    prefixes.unshift(hash.update(bytes.subarray(start, end)).copy().digest('base64'));
-    start = end;
-  }
-  return { digest: hash.update(bytes.subarray(start)).digest('hex').slice(0, 32), prefixes };
+  return { start, end: scanner.position, lastStarts, messages };
 }
 
 function withEmptyList(bytes: Buffer, { start, end }: Span): Buffer {

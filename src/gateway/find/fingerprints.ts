@@ -15,6 +15,7 @@
  */
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { LruCache } from '../../base/lru-cache.ts';
+import type { Prefixes } from '../../ingest/index.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemKeysOf } from '../plan/history.ts';
@@ -74,9 +75,12 @@ interface AnswerDigest {
 
 /**
  * Cached state of a hasher just before an answer. A large request that has the same bytes up to
- * there resumes from it, and parses only its later messages.
+ * there resumes from it, and parses only its later messages. It is found by the label of those
+ * bytes, and confirmed by their digest.
  */
 export interface Checkpoint {
+  /** Of the request's bytes up to there. */
+  readonly digest: string;
   readonly answers: readonly SentAnswer[];
   readonly history: Hash;
   readonly chars: number;
@@ -86,8 +90,7 @@ export interface Checkpoint {
 interface CheckpointLookup {
   readonly cache: LruCache<Checkpoint>;
   readonly api: string;
-  /** Digests of the request's bytes before each of its last messages, newest first. */
-  readonly prefixes: readonly string[];
+  readonly prefixes: Prefixes;
 }
 
 /** Computes the fingerprints of the answers in a request, and then those of the model's reply. */
@@ -142,11 +145,16 @@ export class HistoryHasher {
     };
   }
 
-  /** Resumes from the newest cached checkpoint, and returns the number of messages after it. */
+  /**
+   * Resumes from the newest cached checkpoint, and returns the number of messages after it. If that
+   * one is of other bytes, older ones are not tried: each would hash the request again.
+   */
   #resume({ cache, api, prefixes }: CheckpointLookup): number | undefined {
-    for (const [i, prefix] of prefixes.entries()) {
-      const start = cache.get(this.#fingerprint(api, this.#prompt + prefix));
+    const name = this.#fingerprint(api, this.#prompt);
+    for (const [i, length] of prefixes.lengths.entries()) {
+      const start = cache.get(name + prefixes.label(length));
       if (start === undefined) continue;
+      if (start.digest !== prefixes.digest(length)) return undefined;
       this.answers.push(...start.answers);
       this.#history = start.history.copy();
       this.#chars = start.chars;
@@ -157,16 +165,17 @@ export class HistoryHasher {
   }
 
   #saveCheckpoint({ cache, api, prefixes }: CheckpointLookup, unread: number): void {
-    const prefix = prefixes[unread - 1];
-    if (prefix === undefined) return;
+    const length = prefixes.lengths[unread - 1];
+    if (length === undefined) return;
     const history = this.#history.copy();
     const checkpoint = {
+      digest: prefixes.digest(length),
       answers: [...this.answers],
       history,
       chars: this.#chars,
       recent: this.#recent,
     };
-    cache.keep(this.#fingerprint(api, this.#prompt + prefix), checkpoint);
+    cache.keep(this.#fingerprint(api, this.#prompt) + prefixes.label(length), checkpoint);
   }
 
   #addSentAnswer({ keys, end }: Run): void {
@@ -176,7 +185,7 @@ export class HistoryHasher {
 
   #add(keys: readonly string[]): void {
     for (const key of keys) {
-      this.#history.update(`${key.length}:`).update(key);
+      this.#history.update(`${key.length}:${key}`);
       this.#chars += key.length;
     }
   }

@@ -1,5 +1,6 @@
 /** A hasher that resumes from a checkpoint has the fingerprints of one that reads all messages. */
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { lazyMap } from '../../../src/gateway/lazy-map.ts';
@@ -7,7 +8,7 @@ import { LruCache } from '../../../src/base/lru-cache.ts';
 import { HistoryHasher, type Checkpoint } from '../../../src/gateway/find/fingerprints.ts';
 import { messages as protocol } from '../../../src/gateway/protocols/messages.ts';
 import '../../support/seed.ts';
-import { madeRequest } from '../turns/made-request.ts';
+import { madeRequest, valuesOf } from '../turns/made-request.ts';
 
 const PADDING = 'x'.repeat(70_000);
 const ANSWER = [{ role: 'assistant', parts: [{ type: 'text', text: 'A' }] }];
@@ -45,6 +46,32 @@ test('a further turn reads only its opening and its newest messages', () => {
     [201, 203, 205].map((count) => check(cache, words.slice(0, count))),
     [202, 8, 8],
   );
+});
+
+test('a checkpoint is not used after an early change that keeps the length', () => {
+  const cache = new LruCache<Checkpoint>(100, () => 1);
+  const words = Array.from({ length: 41 }, (_, i) => `${i % 2 ? 'A' : 'Q'}${i}`);
+  check(cache, words);
+  assert.equal(check(cache, words.with(2, 'Q7')), 42);
+});
+
+test("a request's digest is that of its bytes, whatever was hashed or dropped before", () => {
+  const fields = { messages: ['Q1', 'A1', 'Q2'].map(messageOf), PADDING };
+  const json = JSON.stringify(fields);
+  const body = madeRequest(fields);
+  const { lengths } = body.prefixes;
+  assert.equal(lengths.length, 3);
+  for (const length of [...lengths, ...lengths.toReversed()])
+    assert.equal(body.prefixes.digest(length), hash('sha256', json.slice(0, length)));
+  body.drop();
+  assert.equal(body.digest, hash('sha256', json).slice(0, 32));
+});
+
+test('a request has all its messages, however many', () => {
+  for (const length of [1024, 1025, 1026]) {
+    const messages = Array.from({ length }, (_, i) => messageOf(`Q${i}`));
+    assert.deepEqual(valuesOf(madeRequest({ messages }).messages), messages);
+  }
 });
 
 test('the digests are the same however a history grows, shrinks or changes', () => {
