@@ -60,19 +60,17 @@ const MESSAGE_BYTES_MAX = 3 + 9 * VARINT_BYTES_MAX;
 const ENTRY_BYTES_MAX = 1 + 2 * VARINT_BYTES_MAX;
 const LIST_BYTES_MAX = 3 + 3 * VARINT_BYTES_MAX;
 const NO_ENTRIES: readonly Entry[] = [];
-const INITIAL_BYTES_MIN = 256;
-const INITIAL_BYTES_MAX = 256 * 1024;
+const CHUNK_BYTES = 64 * 1024;
 
-/** Encodes frames, one after another. */
+/** Encodes frames, one after another. They share a chunk of memory until it is full; a finished frame is never overwritten. */
 export class FrameWriter {
-  #bytes: Uint8Array;
+  /** The rest of the chunk, from the start of the current frame. */
+  #bytes: Uint8Array = new Uint8Array(0);
   #at = 0;
-  /** Size of the last frame plus a quarter: the next one is likely to be similar. */
-  #initialBytes: number;
+  readonly #chunkBytes: number;
 
-  constructor(initialBytes = 1024) {
-    this.#initialBytes = initialBytes;
-    this.#bytes = new Uint8Array(0);
+  constructor(chunkBytes = CHUNK_BYTES) {
+    this.#chunkBytes = chunkBytes;
   }
 
   /** Bytes written since the last `finish`; 0 while the frame is empty. */
@@ -124,8 +122,8 @@ export class FrameWriter {
   /** Returns the frame and starts the next one. */
   finish(): Uint8Array {
     const frame = this.#bytes.subarray(0, this.#at);
-    this.#initialBytes = Math.min(Math.max(INITIAL_BYTES_MIN, this.#at + (this.#at >> 2)), INITIAL_BYTES_MAX);
-    this.#bytes = new Uint8Array(0);
+    // Memory that grew for a large frame is not kept.
+    this.#bytes = frame.buffer.byteLength > this.#chunkBytes ? new Uint8Array(0) : this.#bytes.subarray(this.#at);
     this.#at = 0;
     return frame;
   }
@@ -156,7 +154,7 @@ export class FrameWriter {
   #reserve(bytes: number): void {
     const needed = this.#at + bytes + 1;
     if (needed > this.#bytes.length) {
-      const grown = new Uint8Array(Math.max(needed, this.#bytes.length * 2, this.#initialBytes));
+      const grown = new Uint8Array(Math.max(needed, this.#at * 2, this.#chunkBytes));
       grown.set(this.#bytes.subarray(0, this.#at));
       this.#bytes = grown;
     }

@@ -57,6 +57,19 @@ function fullFrame(): Uint8Array {
 }
 
 describe('frames', () => {
+  it('of one writer equal those of new writers, and stay so while it goes on', () => {
+    const encode = (writer: FrameWriter, messages: Message[]): Uint8Array => {
+      for (const message of messages) writer.message(5, message);
+      return writer.finish();
+    };
+    fc.assert(
+      fc.property(fc.array(fc.array(arbitraryMessage, { maxLength: 4 })), (frames) => {
+        const writer = new FrameWriter(512);
+        assert.deepEqual(frames.map((messages) => encode(writer, messages)), frames.map((messages) => encode(new FrameWriter(), messages)));
+      }),
+    );
+  });
+
   it('carry every kind of message', () => {
     for (const type of Object.values(MessageType)) {
       const message = { ...BASE, type, index: 9, logTerm: 2, commit: 4, reject: true, rejectHint: 5, context: 6 };
