@@ -62,6 +62,21 @@ describe('storage', () => {
   const tamper = <T>(work: (db: Rows) => Promise<T>): Promise<T> => storage.close().then(() => withRows(directory, work));
   const flipBit = (key: Uint8Array, at: number): Promise<void> => storage.close().then(() => flipRowBit(directory, key, at));
 
+  it('the last write of a row wins, however many unwritten rows its context has', async () => {
+    const keys = Array.from({ length: 50 }, (_, key) => key);
+    for (const key of keys) {
+      put(key, 'old');
+      put(key, 'of another table', 'c', 'cut');
+    }
+    for (const key of keys) put(key, `new ${key}`);
+    const expected = keys.map((key) => `new ${key}`);
+    assert.deepEqual(keys.map((key) => get(key)), expected);
+    assert.deepEqual(await storage.keys(GROUP, 'cut', 'c', { after: null, limit: 100 }), keys);
+    assert.deepEqual(await storage.keys(GROUP, 'message', 'c', { after: null, limit: 100 }), keys);
+    await reopen();
+    assert.deepEqual(keys.map((key) => get(key)), expected);
+  });
+
   it('pages of keys are complete, with unwritten rows too', async () => {
     const pages = async (limit: number): Promise<unknown[]> => {
       const found: unknown[] = [];
