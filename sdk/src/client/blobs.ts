@@ -1,9 +1,22 @@
 /** Binary values in blocks of Bedrock Converse: bytes in the AWS SDK, base64 in JSON. */
 
 /** Members on the way from a body or a window to a binary value. Tool data is not among them. */
-const HOLDERS =
-  /^(messages?|replacement|content|parts|image|document|video|audio|source|guardContent|reasoningContent|toolResult)$/;
-const BLOBS = /^(bytes|redactedContent)$/;
+const HOLDERS = new Set([
+  'message',
+  'messages',
+  'replacement',
+  'content',
+  'parts',
+  'image',
+  'document',
+  'video',
+  'audio',
+  'source',
+  'guardContent',
+  'reasoningContent',
+  'toolResult',
+]);
+const BLOBS = new Set(['bytes', 'redactedContent']);
 /** Below the limit of a call's arguments. */
 const CHUNK_BYTES = 8192;
 
@@ -38,16 +51,18 @@ export function withBytes<T>(
 
 /** Copies only what changes. */
 function mapBlobs(value: unknown, change: (blob: unknown) => unknown): unknown {
-  if (Array.isArray(value)) return value.map((each) => mapBlobs(each, change));
+  if (Array.isArray(value)) {
+    const mapped = value.map((each) => mapBlobs(each, change));
+    return mapped.every((each, i) => each === value[i]) && !('toJSON' in value) ? value : mapped;
+  }
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value) || 'toJSON' in value)
     return value;
   let result = value;
-  for (const [name, member] of Object.entries(value)) {
-    const next = BLOBS.test(name)
-      ? change(member)
-      : HOLDERS.test(name)
-        ? mapBlobs(member, change)
-        : member;
+  for (const name of Object.keys(value)) {
+    const isBlob = BLOBS.has(name);
+    if (!isBlob && !HOLDERS.has(name)) continue;
+    const member = (value as Record<string, unknown>)[name];
+    const next = isBlob ? change(member) : mapBlobs(member, change);
     if (next !== member) result = { ...result, [name]: next };
   }
   return result;
