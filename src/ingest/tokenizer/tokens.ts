@@ -34,6 +34,8 @@ export class Encoding {
   /** The present slice. */
   readonly #bytes = new Uint8Array(SLICE_BYTES + 4);
   #length = 0;
+  /** Hash of the bytes that #word wrote. */
+  #wordHash = 0;
   /** #prefix[i]: hash of bytes[0, i). */
   readonly #prefix = new Int32Array(SLICE_BYTES + 1);
   /** #power[n]: HASH_FACTOR to the n. */
@@ -80,7 +82,9 @@ export class Encoding {
       }
       const wordEnd = this.#word(text, start);
       if (wordEnd > start) {
-        tokens += this.#whole(text, start, wordEnd);
+        // Most words are one token, so the prefix hashes that merging needs are made only for the others.
+        const isToken = rankIn(this.#table, this.#bytes, 0, wordEnd - start, this.#wordHash) !== -1;
+        tokens += isToken ? 1 : this.#piece(text, start, wordEnd);
         start = wordEnd;
         continue;
       }
@@ -105,15 +109,14 @@ export class Encoding {
     let code = text.charCodeAt(start);
     if (code !== 0x20) return start;
     const bytes = this.#bytes;
-    const prefix = this.#prefix;
     let hash = 0;
     let length = 0;
     do {
       bytes[length++] = code;
-      prefix[length] = hash = (Math.imul(hash, HASH_FACTOR) + code + BYTE_BIAS) | 0;
+      hash = (Math.imul(hash, HASH_FACTOR) + code + BYTE_BIAS) | 0;
       code = start + length < text.length ? text.charCodeAt(start + length) : 0x20;
     } while (length === 1 ? isLetter(code) : code >= 0x61 && code <= 0x7a && length < CACHED_UNITS_MAX);
-    this.#length = length;
+    this.#wordHash = hash;
     // An apostrophe may begin a contraction, which some encodings join to the word.
     return length === 1 || code >= 0x80 || code === 0x27 || isLetter(code) ? start : start + length;
   }
