@@ -14,7 +14,8 @@ const DATA_URL = /^data:(?:[\w.+-]+\/[\w.+-]+(?:;[\w.+-]+=[\w.+-]+)*)?;base64,/;
 /** A link as answers with attachments=links have it. Without parameters it stands for a data URL whose type the content shows. */
 const LINK = /^\/v1\/contexts\/[^/"\\]+\/attachments\/([0-9a-f]{64})(?:\?(?:(base64)|type=([\w.%-]*)))?$/;
 const LINK_CHARS_MAX = 1024;
-const LINK_PART = 'attachments';
+/** A search stops at each occurrence of the first byte, so that is a rare one. */
+const LINK_PART = Buffer.from('/attachments');
 /** Rest of a link. The slash may be escaped. */
 const LINK_END = /^\\?\/([0-9a-f]{64})["?]/;
 const LINK_END_CHARS = 67;

@@ -30,6 +30,7 @@ const MODERATE_BYTES_MAX = 64 * 1024;
 const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 /** Precedes the body in the digest of a request with erase=true. */
 const ERASE = Buffer.from('erase ');
+const DIGEST_BYTES = 16;
 const NO_TEXT = new Uint8Array();
 export const WAITING_BYTES_PER_CLIENT_MAX = 32 * 1024 * 1024;
 
@@ -282,7 +283,7 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
     assertStorable(create ?? {}, rights);
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
-    const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
+    const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: digestOf(digested) };
     const retry = request.firstSentAt !== undefined && { firstSentAt: request.firstSentAt };
     const append = { ...retry, messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
     const command: Command = draft === undefined ? { type: 'append', context, ...from, ...append } : { type: 'draft_finish', context, ...from, draft, append };
@@ -291,6 +292,11 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
   const { replacement, ifVersion, keepFromSeq, claim } = parseCompact(body, limits);
   const command: Command = { type: 'compact', context, ...from, replacement: complete(replacement), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) };
   return { command, roles: replacement.map(roleOf), many: true, attachments };
+}
+
+/** The first bytes of the SHA-256. As a buffer, `hash` would allocate memory outside the heap for each. */
+function digestOf(body: Buffer): Buffer {
+  return Buffer.from(hash('sha256', body, 'hex').slice(0, 2 * DIGEST_BYTES), 'hex');
 }
 
 /** The bytes between the quotes. No known role has escapes. */

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
-import { COMMAND_FORMAT, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, decodeCommand, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
+import { decoded } from '../../src/base/codec.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { estimate } from '../../src/ingest/tokenizer/estimate.ts';
 import { assertNumbersSurvive } from '../../src/ingest/settings.ts';
@@ -338,4 +340,12 @@ test('numbers a double would change are refused with their path, others pass', (
     assert.equal(refusal(() => assertNumbersSurvive(`[${literal}]`, 'm')).path, 'm[0]', literal);
   }
   assert.equal(refusal(() => assertNumbersSurvive(`{"n":-${'9'.repeat(400)}}`, 'm')).path, 'm.n');
+});
+
+test('the digest of a keyed append is the first half of the SHA-256 of its body', () => {
+  const body = Buffer.from('{"message":{"role":"user","content":"Grüße"}}');
+  const request = { kind: 'append', context: 'c', model: '', idempotencyKey: 'k', format: COMMAND_FORMAT } as const;
+  const command = decoded(decodeCommand(makeCommand(body, request, LIMITS, LENGTHS).command), 'a command');
+  assert.ok(command.type === 'append');
+  assert.deepEqual(Buffer.from(command.idempotency?.digest ?? []), createHash('sha256').update(body).digest().subarray(0, 16));
 });

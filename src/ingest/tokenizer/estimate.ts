@@ -43,7 +43,7 @@ const CACHE_ENTRIES = 32_768;
 /** Completes drafts. Parts are counted even if the client sent a `token_count`, because skip_parts scales that by them. */
 export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number, model = ''): NewMessage[] {
   const hasCalls = drafts.some(({ parts }) => parts.some(({ callId }) => callId !== ''));
-  const hasTemplate = hasCalls && dialectOf(model).hasTemplate === true;
+  const hasTemplate = hasCalls && model !== '' && dialectOf(model).hasTemplate === true;
   return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount, givenMs }) => {
     let sum = 0;
     const counted = parts.map((part) => {
