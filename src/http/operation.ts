@@ -113,7 +113,9 @@ function queryReader({ properties = {}, required = [] }: Schema): (query: JsonOb
   const names = Object.keys(properties);
   const keyed = names.filter((name) => name.endsWith('.KEY'));
   const defaults: Readonly<Record<string, unknown>> = Object.fromEntries(Object.entries(properties).map(([name, schema]) => [name, schema.default ?? null]));
+  const hasPlainDefaults = keyed.length === 0 && required.length === 0;
   return (query) => caught(() => {
+    if (hasPlainDefaults && Object.keys(query).length === 0) return { ...defaults };
     const maps = new Map(keyed.map((name) => [name, new Map<string, unknown>()]));
     const values: Record<string, unknown> = { ...defaults, ...Object.fromEntries(maps) };
     for (const [name, text] of Object.entries(query)) {
