@@ -243,6 +243,8 @@ export interface ProviderFormat {
   readonly members: { readonly system: string; readonly messages: string };
   /** Renders turns. The result for two runs of turns in a row is the result for both, if TurnBuilder.settle parts them. */
   readonly render: (turns: readonly Turn[], sent: Sent, dialect: Dialect) => Rendering;
+  /** Each turn is rendered without regard to the others, and into `messages` only. */
+  readonly rendersTurnsAlone?: true;
   /** Absent: all messages are translated. */
   readonly speller?: Speller;
   /** Stands between system texts: in the JSON string or list that holds them. */

@@ -77,6 +77,15 @@ function addTo(builder: TurnBuilder, element: Shown, history: History): void {
   }
 }
 
+/** A question and all messages up to the next one. */
+export interface Exchange {
+  /** Of the question in the log. */
+  readonly seq: number;
+  /** Of the question among the rendered messages. */
+  readonly index: number;
+  readonly callIds: string[];
+}
+
 /** A window in one provider's format. Elements are added as the log grows; messages that cannot change are rendered once. */
 export class ProviderWindow {
   private readonly builder: TurnBuilder;
@@ -88,6 +97,9 @@ export class ProviderWindow {
   private settledCount = 0;
   /** Indexes of the settled messages that are not as they were spelt. */
   private readonly changed: number[] = [];
+  /** Messages that are final and not yet taken. */
+  private final: (string | Buffer)[] = [];
+  private readonly exchanges: Exchange[] = [];
 
   constructor(provider: Provider, dialect = NO_DIALECT) {
     this.builder = new TurnBuilder(FORMATS[provider], dialect);
@@ -95,6 +107,34 @@ export class ProviderWindow {
 
   get members(): ProviderFormat['members'] {
     return this.builder.format.members;
+  }
+
+  /** Whether exchanges can be copied from and to this window. See TurnBuilder.isPlain. */
+  get isPlain(): boolean {
+    return this.builder.isPlain && !this.builder.isStale;
+  }
+
+  /** The exchanges of a plain window whose questions are settled. The last one is incomplete. */
+  get settledExchanges(): readonly Exchange[] {
+    return this.exchanges;
+  }
+
+  /** Adds consecutive exchanges of another plain window as the `messages` that it rendered. Their next question must be added next. */
+  copy(exchanges: readonly Exchange[], messages: readonly Buffer[]): void {
+    this.renderPlain(this.builder.skipExchanges(exchanges.flatMap(({ callIds }) => callIds)));
+    const shift = this.settledCount + this.final.length - (exchanges[0]?.index ?? 0);
+    for (const { seq, index, callIds } of exchanges) this.exchanges.push({ seq, index: index + shift, callIds });
+    this.final = this.final.concat(messages);
+  }
+
+  /** Renders settled turns one by one, to learn where their exchanges begin. */
+  private renderPlain(turns: readonly Turn[]): void {
+    for (const turn of turns) {
+      const seq = this.builder.questions.get(turn);
+      if (seq !== undefined) this.exchanges.push({ seq, index: this.settledCount + this.final.length, callIds: [] });
+      for (const item of turn.role === 'assistant' ? turn.items : []) if (item.type === 'call') this.exchanges.at(-1)?.callIds.push(item.id);
+      for (const message of render(this.builder, [turn], this.sent).messages) this.final.push(message);
+    }
   }
 
   /** Throws what reading rows throws. The element can then be added again. */
@@ -113,17 +153,25 @@ export class ProviderWindow {
    * The window's system text, messages that are final since the last call, and the messages behind them, which may still
    * change. Null if a new element changes a message that was final: the window must be rendered from its first element.
    */
-  take(): { readonly system: string | null; readonly settled: readonly string[]; readonly open: readonly string[]; readonly changed?: readonly number[] } | null {
-    const final = this.builder.settle();
+  take(): { readonly system: string | null; readonly settled: readonly (string | Buffer)[]; readonly open: readonly string[]; readonly changed?: readonly number[] } | null {
+    const turns = this.builder.settle();
     if (this.builder.isStale) return null;
-    const settled = render(this.builder, final, this.sent);
-    this.system = this.joined(this.system, settled.system);
+    if (this.isPlain) this.renderPlain(turns);
+    else this.renderSettled(turns);
+    const settled = this.final;
+    this.final = [];
+    this.settledCount += settled.length;
     const open = render(this.builder, this.builder.turns, new Sent(this.sent));
-    const taken = { system: this.joined(this.system, open.system), settled: settled.messages, open: [...open.messages, ...this.transient] };
+    const taken = { system: this.joined(this.system, open.system), settled, open: [...open.messages, ...this.transient] };
     if (open.changed === undefined) return taken;
-    for (const index of settled.changed ?? []) this.changed.push(this.settledCount + index);
-    this.settledCount += settled.messages.length;
     return { ...taken, changed: [...this.changed, ...open.changed.map((index) => this.settledCount + index)] };
+  }
+
+  private renderSettled(turns: readonly Turn[]): void {
+    const { system, messages, changed = [] } = render(this.builder, turns, this.sent);
+    this.system = this.joined(this.system, system);
+    for (const index of changed) this.changed.push(this.settledCount + index);
+    this.final = this.final.concat(messages);
   }
 
   private joined(system: string | null, more: string | null): string | null {

@@ -67,6 +67,13 @@ export class TurnBuilder {
   readonly turns: Turn[] = [];
   /** A message may have changed a settled turn: begin again with the window's first message. */
   isStale = false;
+  /**
+   * So far, no exchange (a question and all up to the next one) depends on another. That rules out reasoning, files, steps,
+   * approvals, ids that had to change, and results that do not directly follow their calls.
+   */
+  isPlain: boolean;
+  /** Turns that begin an exchange and an append, with the seq of their message. */
+  readonly questions = new WeakMap<Turn, number>();
   readonly format: ProviderFormat;
   readonly dialect: Dialect;
   /** Absent where no thinking is bound to what precedes it. */
@@ -102,6 +109,7 @@ export class TurnBuilder {
     this.format = format;
     this.dialect = dialect;
     this.thinkingLayout = dialect.hasTemplate === true ? undefined : format.thinkingLayout;
+    this.isPlain = format.rendersTurnsAlone === true && dialect.name === 'none' && dialect.keepsSpelling !== true;
     this.ids = new CallIds(format.idUnitsMax);
     this.thinking = new SignedThinking(this.thinkingLayout);
     this.files = new RequestFiles(format);
@@ -147,9 +155,29 @@ export class TurnBuilder {
       else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
     if (this.dialect.keepsSpelling === true) this.addSource(message, element);
+    if (hasSteps) this.isPlain = false;
+    if (this.isPlain && seq > 0 && row.roleKind === RoleKind.user && !isSameAppend) this.markQuestion(seq);
     // Versions of earlier releases stay as they were shown. Their files leave with the next message.
     if (!isLegacy) this.fitFiles();
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
+  }
+
+  private markQuestion(seq: number): void {
+    const [turn] = this.touched;
+    if (this.touched.size === 1 && turn?.role === 'user') this.questions.set(turn, seq);
+  }
+
+  /**
+   * Takes the place of adding plain exchanges whose calls have these ids. A question must follow. Removes and returns all turns
+   * before them: these and the exchanges count as settled.
+   */
+  skipExchanges(callIds: readonly string[]): readonly Turn[] {
+    for (const id of callIds) if (this.ids.issue(id) !== id) this.isStale = true;
+    this.calls.clear();
+    this.newest.clear();
+    this.writtenMs = -1;
+    this.firstUnsettled = this.answers + 1;
+    return this.turns.splice(0);
   }
 
   private addSource(message: Message, { spelt = null, kept, shrunk = [] }: WindowElement): void {
@@ -216,6 +244,7 @@ export class TurnBuilder {
   private addPart(message: Message, part: MessagePart, origin: Origin): void {
     const { kind, role, callId } = part;
     this.thinking.follow(part, message);
+    if (isApproval(kind)) this.isPlain = false;
     const isAnswer = message.speaker === 'assistant' || part.isItem === true;
     // The id of an mcp_call names an approval, and its result is in the part itself.
     const isUnpaired = role === PartRole.none || isApproval(kind) || kind === 'mcp_call' || (this.dialect.keepsSpelling === true && isServedWithoutId(part));
@@ -280,6 +309,7 @@ export class TurnBuilder {
 
   private push(message: Message, item: AssistantItem, turn = this.assistantTurn()): void {
     this.thinking.add(item, turn, message.unchanged.has(item.origin.index));
+    if (item.type !== 'text' && item.type !== 'call') this.isPlain = false;
     turn.isOfClaude ||= message.isOfClaude;
     const step = message.steps.get(item.origin.index);
     if (step !== turn.step) turn.step = turn.items.length === 0 ? step : undefined;
@@ -303,6 +333,7 @@ export class TurnBuilder {
   }
 
   private followFile({ isLegacy, isSpelt, read }: Message, slot: Slot): void {
+    this.isPlain = false;
     if (!isLegacy && !isSpelt && retype(slot)) this.thinking.rewrite();
     this.files.add(slot, read);
   }
@@ -322,6 +353,7 @@ export class TurnBuilder {
     const results = role === PartRole.both ? [part] : [];
     const call: Answered<Call> = { type: 'call', id: this.ids.issue(storedId), storedId, turn, part, origin, results, outputs: [], isServed: false, ...readCall(part) };
     call.isServed = role === PartRole.call && call.id === storedId && this.format.serves?.(call, null) === true;
+    if (call.id !== storedId || call.isServed) this.isPlain = false;
     const isKept = message.steps.has(index);
     if (call.isServed) this.serving.add(call);
     else call.isServed = isKept && isHosted(part);
@@ -341,6 +373,7 @@ export class TurnBuilder {
   private addResult(message: Message, part: MessagePart, origin: Origin): void {
     const linked = this.callOf(message, part);
     const call = linked !== undefined && isOpen(linked) ? linked : (this.callWithoutId(part) ?? linked);
+    if (call === undefined || call !== linked || call.turn !== this.turns.at(-1)) this.isPlain = false;
     // A tool message that has no id and answers no call is ordinary text.
     if (call === undefined && part.kind === 'text' && part.callId === NO_ID && !message.links.has(part.index)) return this.addOther(message, part, origin);
     if (call === undefined) {

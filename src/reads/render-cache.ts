@@ -154,6 +154,28 @@ export class RenderedWindow {
     return true;
   }
 
+  /**
+   * Adds the exchanges of another window from the question `seq` on without rendering them, as far as `areAlike` holds for their
+   * seqs and the next question's. Returns the seq that must be added next.
+   */
+  protected copyExchanges({ format: source, settled }: RenderedWindow, seq: number, areAlike: (seq: number) => boolean): number {
+    const { format } = this;
+    if (!(format instanceof ProviderWindow && source instanceof ProviderWindow && format.isPlain && source.isPlain)) return seq;
+    const all = source.settledExchanges;
+    const from = firstWhere(0, all.length, (i) => (all[i]?.seq ?? 0) >= seq);
+    const first = all[from];
+    if (first?.seq !== seq) return seq;
+    const lastSeq = all.at(-1)?.seq ?? 0;
+    let end = seq;
+    while (end <= lastSeq && areAlike(end)) end++;
+    const to = firstWhere(from, all.length, (i) => (all[i]?.seq ?? 0) >= end) - 1;
+    const next = all[to];
+    if (next === undefined || to <= from) return seq;
+    format.copy(all.slice(from, to), settled.each(first.index, next.index - 1));
+    this.openBytes += settled.slice(first.index, next.index - 1).length;
+    return next.seq;
+  }
+
   /** False if too much must be rendered for each read, or the window from its first element. */
   protected settle(): boolean {
     return this.openBytes <= OPEN_BYTES_MAX || this.format instanceof StoredWindow || (this.text() !== null && this.openBytes <= OPEN_BYTES_MAX);
@@ -253,7 +275,11 @@ class WholeWindow extends RenderedWindow {
       this.leading.shift();
     }
     for (; this.next <= view.lastSeq; this.next++) {
-      if (inWindow(this.window, this.next)) this.addPlace(prompts, this.next, before);
+      if (inWindow(this.window, this.next)) {
+        if (this.next > view.leadingSeq) this.addSummary(prompts);
+        if (this.mayCopy(before)) this.copyKeptExchanges(before);
+        this.addPlace(prompts, this.next, before);
+      }
       if (this.size > TEXT_BYTES_MAX || !this.settle()) return false;
     }
     this.addSummary(prompts);
@@ -265,8 +291,17 @@ class WholeWindow extends RenderedWindow {
     this.summary = 0;
   }
 
+  private mayCopy(before: WholeWindow | undefined): before is WholeWindow {
+    return before !== undefined && before !== this && !shortensMessages(before.window) && !shortensMessages(this.window);
+  }
+
+  private copyKeptExchanges(before: WholeWindow): void {
+    const end = this.copyExchanges(before, this.next, (seq) => inWindow(this.window, seq) === inWindow(before.window, seq));
+    for (; this.next < end; this.next++) if (inWindow(this.window, this.next)) this.noteLive(this.next);
+  }
+
   private copyKept(before: WholeWindow | undefined, seq: number): boolean {
-    if (before === undefined || before === this || shortensMessages(before.window) || shortensMessages(this.window)) return false;
+    if (!this.mayCopy(before)) return false;
     const index = firstWhere(0, before.added.length, (i) => (before.added[i] ?? 0) >= seq);
     return before.added[index] === seq && this.copy(before, index);
   }
@@ -274,17 +309,22 @@ class WholeWindow extends RenderedWindow {
   private addPlace(prompts: Prompts, place: number, before: WholeWindow | undefined): void {
     const { rows, context: id, view } = prompts.read;
     if (place > view.leadingSeq) this.addSummary(prompts);
-    const last = this.segments.at(-1);
     if (place > 0) {
       if (!this.copyKept(before, place)) this.add(wholeElement(view, place, messageRow(storedRow(rows, id, 'message', place))), prompts);
-      if (last?.type === 'live' && last.toSeq === place - 1) last.toSeq = place;
-      else this.segments.push({ type: 'live', fromSeq: place, toSeq: place });
+      this.noteLive(place);
     } else {
       const row = messageRow(storedRow(rows, id, 'replacement', -place));
       if (this.segments[0]?.type !== 'summary') this.segments.unshift({ ...summarySegment(rows, id, this.window) });
       this.add(wholeElement(view, place, row), prompts);
+      this.added.push(place);
     }
-    this.added.push(place);
+  }
+
+  private noteLive(seq: number): void {
+    const last = this.segments.at(-1);
+    if (last?.type === 'live' && last.toSeq === seq - 1) last.toSeq = seq;
+    else this.segments.push({ type: 'live', fromSeq: seq, toSeq: seq });
+    this.added.push(seq);
   }
 }
 

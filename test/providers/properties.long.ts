@@ -140,7 +140,7 @@ describe('windows that grow', () => {
             for (const element of elements.slice(0, to)) window.add(element);
             taken = window.take() ?? assert.fail('a window that begins is never stale');
           }
-          settled.push(...taken.settled);
+          settled.push(...taken.settled.map(String));
           rendered += taken.settled.length + taken.open.length;
           shown += settled.length + taken.open.length;
           assert.deepEqual({ system: taken.system, messages: [...settled, ...taken.open] }, renderFor(provider, elements.slice(0, to)));

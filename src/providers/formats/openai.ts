@@ -25,6 +25,7 @@ const SEPARATORS: ReadonlyMap<string, string> = new Map([['[', ','], ['"', '\\n\
 export const openai: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
   render: (turns, _sent, dialect) => ({ system: null, messages: turns.flatMap((turn) => messagesOf(turn, dialect)) }),
+  rendersTurnsAlone: true,
   speller: chatSpeller,
   systemSeparator: '',
   hasSystemMessages: true,
@@ -42,7 +43,7 @@ export const openai: ProviderFormat = {
 function messagesOf(turn: Turn, dialect: Dialect): string[] {
   switch (turn.role) {
     case 'system':
-      return [`{"role":"system","content":${oneOrMany(turn.texts.map(textBlock), turn.texts)}}`];
+      return [`{"role":"system","content":${textsOf(turn.texts)}}`];
     case 'user':
       return [userMessage(turn.content, unknownFields(turn))];
     case 'assistant':
@@ -52,8 +53,8 @@ function messagesOf(turn: Turn, dialect: Dialect): string[] {
 
 function userMessage(content: readonly Content[], fields = ''): string {
   const only = content.length === 1 ? content[0] : undefined;
-  const text = only?.type === 'text' && only.isPart !== true ? [only.text] : [];
-  return `{"role":"user","content":${oneOrMany(content.map(userPart), text)}${nameField(content)}${fields}}`;
+  const said = only?.type === 'text' && only.isPart !== true ? quote(only.text) : `[${content.map(userPart).join(',')}]`;
+  return `{"role":"user","content":${said}${nameField(content)}${fields}}`;
 }
 
 function nameField(items: readonly Pick<Content, 'part'>[]): string {
@@ -98,9 +99,8 @@ function assistantMessages(turn: AssistantTurn, dialect: Dialect): string[] {
     else if (item.type === 'call') calls.push(item);
   }
   if (texts.length === 0 && calls.length === 0) return [];
-  const parts = [...chunks, ...texts.map(textBlock)];
   // Templates fail on null.
-  const said = parts.length > 0 ? oneOrMany(parts, texts) : dialect.hasTemplate === true ? '""' : 'null';
+  const said = chunks.length + texts.length > 0 ? textsOf(texts, chunks) : dialect.hasTemplate === true ? '""' : 'null';
   const content = `${said}${nameField(items)}${thoughts.length === 0 ? '' : reasoningMembers(thoughts, dialect)}${unknownFields(turn)}`;
   if (calls.length === 0) return [`{"role":"assistant","content":${content}}`];
   const messages = [`{"role":"assistant","content":${content},"tool_calls":[${calls.map(toolCall).join(',')}]}`];
@@ -124,9 +124,9 @@ function toolCall({ id, name, input, freeform, part, thoughtSignature }: Call): 
 }
 
 /** One text goes as a string, which every compatible server takes; anything else as parts. */
-function oneOrMany(parts: readonly string[], texts: readonly string[]): string {
-  const only = texts[0];
-  return parts.length === 1 && only !== undefined ? quote(only) : `[${parts.join(',')}]`;
+function textsOf(texts: readonly string[], partsBefore: readonly string[] = []): string {
+  const only = texts.length === 1 && partsBefore.length === 0 ? texts[0] : undefined;
+  return only === undefined ? `[${[...partsBefore, ...texts.map(textBlock)].join(',')}]` : quote(only);
 }
 
 function userPart(item: Content): string {

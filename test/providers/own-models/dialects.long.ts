@@ -283,7 +283,7 @@ it('a growing window has the bytes of one that is rendered at once, in every dia
         window.add(element);
         const taken = window.take();
         if (taken === null) return;
-        settled.push(...taken.settled);
+        settled.push(...taken.settled.map(String));
         const whole = renderFor(format, elements.slice(0, i + 1), undefined, dialect);
         assert.deepEqual({ system: taken.system, messages: [...settled, ...taken.open] }, whole);
       }
