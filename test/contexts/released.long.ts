@@ -43,7 +43,7 @@ it('applies and shows commands of format 4 as the release does', async () => {
     for (const command of [settings, ...first, ...rest].map(asReleased)) {
       const { reply, writes } = released.apply(rows, STAMP_MS, command);
       const outcome = rows.run(command, STAMP_MS);
-      assert.deepEqual([outcome.reply, outcome.writes], [reply, writes]);
+      assert.deepEqual([outcome.reply, plainWrites(outcome)], [reply, writes]);
       const view = released.windowNow(rows, 'c') ?? assert.fail();
       windows.set(view.version, shown(released.projectView(rows, 'c', view, query) as Projection));
     }
@@ -86,9 +86,14 @@ for (const format of [5, 6, 7, 8] as const) {
       for (const command of [put(), ...first, ...rest].map(asReleased)) {
         const { reply, writes } = released.apply(rows, STAMP_MS, command, format);
         const outcome = rows.run(command, STAMP_MS);
-        assert.deepEqual([outcome.reply, outcome.writes], [reply, writes]);
+        assert.deepEqual([outcome.reply, plainWrites(outcome)], [reply, writes]);
       }
     });
     fc.assert(property, { numRuns: 100 });
   });
+}
+
+/** The write of a header has its bytes in a getter, which `deepEqual` does not read. */
+function plainWrites({ writes }: today.Outcome): today.Write[] {
+  return writes.map(({ table, context, key, value }) => ({ table, context, key, value }));
 }

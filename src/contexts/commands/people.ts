@@ -182,8 +182,8 @@ function hasQuestion(rows: Rows, context: string, header: ContextHeader | undefi
   return false;
 }
 
-function isAuthored({ table, value }: Write): boolean {
-  return value !== null && MESSAGE_TABLES.has(table) && hasAuthor(value);
+function isAuthored(write: Write): boolean {
+  return MESSAGE_TABLES.has(write.table) && write.value !== null && hasAuthor(write.value);
 }
 
 /** The people whose words the command has stored, in the order of their messages. */

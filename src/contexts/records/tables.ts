@@ -72,8 +72,27 @@ export function listing(table: 'unarchived' | 'expiring' | 'purging', context: s
 
 const LISTED = new Uint8Array([1]);
 
+/** Encoded on first use: each step of a command writes the header, and only the last of these writes is stored. */
+class HeaderWrite implements Write {
+  readonly table = 'header';
+  readonly context: string;
+  readonly key = '';
+  readonly header: ContextHeader;
+  #value: Uint8Array | undefined;
+
+  constructor(context: string, header: ContextHeader) {
+    this.context = context;
+    this.header = header;
+  }
+
+  get value(): Uint8Array {
+    return (this.#value ??= encodeHeader(this.header));
+  }
+}
+
+/** Its `value` is a getter, which a spread does not copy. */
 export function headerWrite(context: string, header: ContextHeader): Write {
-  return { table: 'header', context, key: '', value: encodeHeader(header) };
+  return new HeaderWrite(context, header);
 }
 
 /** Rows of one group, current to the last applied entry. */
