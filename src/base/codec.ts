@@ -368,7 +368,7 @@ export function partial<F extends Fields>(fields: F): Codec<Partial<ValuesOf<F>>
     read(reader) {
       const mask = reader.uint();
       const value: Values = {};
-      for (const [i, [name, codec]] of entries.entries()) if ((mask & (1 << i)) !== 0) value[name] = codec.read(reader);
+      if (mask !== 0) for (const [i, [name, codec]] of entries.entries()) if ((mask & (1 << i)) !== 0) value[name] = codec.read(reader);
       return value as Partial<ValuesOf<F>>;
     },
   };

@@ -373,8 +373,11 @@ export function decodeCommand(bytes: Uint8Array): Command | null {
   const reader = new Reader(bytes, BODY_AT);
   const context = reader.string();
   const origin = readOrigin(reader);
-  const fields = { type: TYPES[index], context, ...codec.read(reader), ...(origin && { origin }) };
-  const command = formatOf(bytes) < LIFE_FORMAT || reader.atEnd ? fields : { ...fields, incarnation: reader.uint() };
+  const command: { -readonly [K in 'type' | 'context' | 'origin' | 'incarnation']?: unknown } = codec.read(reader);
+  command.type = TYPES[index];
+  command.context = context;
+  if (origin !== undefined) command.origin = origin;
+  if (formatOf(bytes) >= LIFE_FORMAT && !reader.atEnd) command.incarnation = reader.uint();
   return reader.ok && reader.atEnd ? (command as Command) : null;
 }
 
