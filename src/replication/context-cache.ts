@@ -2,10 +2,12 @@
  * Per-node cache of the context state that apply and reads use: one entry a context, one LRU, one budget in bytes. It holds only
  * what the rows say, so any entry can be evicted at any time; a compact copy of its header and settings stays.
  */
+import type { GroupId } from '../../raft/types.ts';
 import { LruCache } from '../base/lru-cache.ts';
-import { type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, isCold, MessageHeads, MessageIds, type Outcome, type RowKey } from '../contexts/index.ts';
+import { type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, isCold, MessageHeads, MessageIds, type Outcome, type RowKey, type Write } from '../contexts/index.ts';
 import type { KeyedRow } from '../storage/index.ts';
-import { isFiltered, KeyFilter } from './key-filter.ts';
+import { isFiltered, KeyFilter, type FilteredTable } from './key-filter.ts';
+import { isOfCalls, RecentRows } from './recent-rows.ts';
 
 /** A slot holds the lengths of id, header and settings, a byte each, then the three. Longer ones are not cached. */
 const SLOT_BYTES = 128;
@@ -111,6 +113,10 @@ const ENTRY_BYTES = 1536;
 const ABSENT_BYTES = 256;
 /** A short row, with its array and its place in a map. */
 const ROW_BYTES = 256;
+/** Budget of `recent`, in addition to that of the entries: about a thousand conversations through the gateway. */
+const RECENT_SHARE = 1 / 6;
+/** Of one context. Beyond it, the unread messages are dropped. */
+const UNREAD_BYTES_MAX = 16 * 1024;
 
 export class CachedContext {
   /** null: there is no such context; undefined: not read yet. */
@@ -121,16 +127,20 @@ export class CachedContext {
   sawCreation = false;
   keyed: KeyFilter | null = null;
   openCall: KeyFilter | null = null;
+  callId: KeyFilter | null = null;
   /** The oldest idempotency keys, which every keyed write reads: rows of the ring by position, and answers by key. */
   keyRows: Map<RowKey, Uint8Array> | null = null;
   /** Rows that were loaded for the next read or command. */
   messages: { readonly rows: ReadonlyMap<RowKey, Uint8Array>; readonly size: number } | null = null;
   hasLoadedMessages = false;
+  /** New messages of a context with `rendered`, whose next window will read them. Each goes with its first read. */
+  unread: Map<RowKey, Uint8Array> | null = null;
+  unreadBytes = 0;
   ids: MessageIds | null = null;
   /** Rendered messages of the context (RenderCache in the service room). */
   rendered: { readonly size: number } | null = null;
 
-  filter(table: 'keyed' | 'openCall'): KeyFilter {
+  filter(table: FilteredTable): KeyFilter {
     return (this[table] ??= new KeyFilter(this.sawCreation));
   }
 
@@ -145,20 +155,46 @@ export class CachedContext {
     this.messages = { rows: new Map(rows.map(({ key, value }) => [key, value])), size };
   }
 
+  /** The row of a message, if it is cached. */
+  message(key: RowKey): Uint8Array | undefined {
+    return this.takeUnread(key) ?? this.messages?.rows.get(key);
+  }
+
+  messageWritten({ key, value }: Write): void {
+    this.takeUnread(key);
+    if (value === null || this.rendered === null || value.length > UNREAD_BYTES_MAX) return;
+    if (this.unreadBytes > UNREAD_BYTES_MAX) {
+      this.unread = null;
+      this.unreadBytes = 0;
+    }
+    (this.unread ??= new Map()).set(key, new Uint8Array(value));
+    this.unreadBytes += ROW_BYTES + value.length;
+  }
+
+  private takeUnread(key: RowKey): Uint8Array | undefined {
+    const row = this.unread?.get(key);
+    if (row === undefined) return undefined;
+    this.unread?.delete(key);
+    this.unreadBytes -= ROW_BYTES + row.length;
+    return row;
+  }
+
   get size(): number {
     if (this.header === null) return ABSENT_BYTES;
     const { pinned, excluded, replacementExcluded } = this.header?.window ?? { pinned: [], excluded: [], replacementExcluded: [] };
     const lists = 8 * (pinned.length + excluded.length + replacementExcluded.length + (this.header?.untrimmed.length ?? 0));
-    const keys = (this.keyed?.size ?? 0) + (this.openCall?.size ?? 0) + ROW_BYTES * (this.keyRows?.size ?? 0);
-    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + keys + (this.messages?.size ?? 0) + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
+    const keys = (this.keyed?.size ?? 0) + (this.openCall?.size ?? 0) + (this.callId?.size ?? 0) + ROW_BYTES * (this.keyRows?.size ?? 0);
+    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + keys + (this.messages?.size ?? 0) + this.unreadBytes + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
   }
 }
 
 export class ContextCache extends LruCache<CachedContext> {
+  readonly recent: RecentRows;
   private readonly packed: PackedContexts;
 
   constructor(bytesMax = CACHE_BYTES_MAX, packedBytesMax = PACKED_BYTES_MAX) {
     super(bytesMax, (entry) => entry.size);
+    this.recent = new RecentRows(bytesMax * RECENT_SHARE);
     this.packed = new PackedContexts(packedBytesMax);
   }
 
@@ -168,6 +204,7 @@ export class ContextCache extends LruCache<CachedContext> {
 
   override clear(): void {
     super.clear();
+    this.recent.clear();
     this.packed.clear();
   }
 
@@ -195,6 +232,12 @@ export class ContextCache extends LruCache<CachedContext> {
     return (this.entry(context).ids ??= new MessageIds());
   }
 
+  /** Call it for every row that is written, before `applied`. */
+  written(group: GroupId, write: Write): void {
+    if (write.table === 'message') this.get(write.context)?.messageWritten(write);
+    else if (isOfCalls(write.table)) this.recent.set(group, write);
+  }
+
   /** Takes the result of a command on `context` into the cache. */
   applied(context: string, { header, headers, config, writes }: Outcome): void {
     for (const [other, changed] of headers ?? []) {
@@ -205,7 +248,7 @@ export class ContextCache extends LruCache<CachedContext> {
     }
     const entry = this.entry(context);
     entry.messages = null;
-    if (entry.header === null && header !== null) Object.assign(entry, { sawCreation: true, keyed: null, openCall: null });
+    if (entry.header === null && header !== null) Object.assign(entry, { sawCreation: true, keyed: null, openCall: null, callId: null });
     for (const { table, key, value } of writes) {
       if (isFiltered(table) && value !== null) entry.filter(table).add(key);
       if (table === 'keyed' || table === 'keyedRing') entry.keyRows?.delete(key);

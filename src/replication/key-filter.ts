@@ -19,8 +19,10 @@ const HASH_BYTES = 32;
 /** Stored keys in order; fewer than `limit` only at the end. */
 export type KeyScan = (range: { after: RowKey | null; limit: number }) => Promise<RowKey[]>;
 
-export function isFiltered(table: Table): table is 'keyed' | 'openCall' {
-  return table === 'keyed' || table === 'openCall';
+export type FilteredTable = 'keyed' | 'openCall' | 'callId';
+
+export function isFiltered(table: Table): table is FilteredTable {
+  return table === 'keyed' || table === 'openCall' || table === 'callId';
 }
 
 export class KeyFilter {

@@ -121,7 +121,7 @@ test('an append keeps to its budget', (t) =>
   ));
 
 test('a turn keeps to its budget', (t) =>
-  assertWork(t, { puts: 11, gets: 4, scans: 0, rounds: 2 }, (id) => async () => {
+  assertWork(t, { puts: 11, gets: 0, scans: 0, rounds: 2 }, (id) => async () => {
     const question = { role: 'user', content: QUESTION };
     const { window } = await append(id, { message: question, window: { for: 'openai' } });
     assert.deepEqual(window.messages.at(-1), question);
@@ -135,13 +135,13 @@ test('a turn keeps to its budget', (t) =>
   }));
 
 test('a gateway call that names its context keeps to its budget', (t) =>
-  assertWork(t, { puts: 12, gets: 14, scans: 0, rounds: 3 }, (id) => () => {
+  assertWork(t, { puts: 12, gets: 3, scans: 0, rounds: 3 }, (id) => () => {
     const body = { model: 'gpt-4o', messages: [{ role: 'user', content: QUESTION }] };
     return post('/chat/completions', body, { 'fastpaca-context': id });
   }));
 
 test('a gateway call that is found by its history keeps to its budget', (t) =>
-  assertWork(t, { puts: 17, gets: 16, scans: 0, rounds: 2 }, (user) => {
+  assertWork(t, { puts: 17, gets: 4, scans: 0, rounds: 2 }, (user) => {
     const messages: object[] = [];
     return async () => {
       messages.push({ role: 'user', content: QUESTION });
