@@ -141,7 +141,7 @@ test('a gateway call that names its context keeps to its budget', (t) =>
   }));
 
 test('a gateway call that is found by its history keeps to its budget', (t) =>
-  assertWork(t, { puts: 17, gets: 4, scans: 0, rounds: 2 }, (user) => {
+  assertWork(t, { puts: 17, gets: 1, scans: 0, rounds: 2 }, (user) => {
     const messages: object[] = [];
     return async () => {
       messages.push({ role: 'user', content: QUESTION });
