@@ -2,7 +2,7 @@
 import type { ReadVerb } from '../queries/index.ts';
 import type { CachedContext, Needs } from '../replication/index.ts';
 
-export function needsOf(verb: ReadVerb): Needs {
+export function needsOfRead(verb: ReadVerb): Needs {
   switch (verb.verb) {
     case 'window':
       // Most conditional reads get no messages.

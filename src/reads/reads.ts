@@ -13,7 +13,7 @@ import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
 import { type Consistency, type Freshness, type ReadResult, type ReadVerb, type WindowAnswer, contextNotFound } from '../queries/index.ts';
-import { needsOf } from './read-ahead.ts';
+import { needsOfRead } from './read-ahead.ts';
 import { RenderCache } from './render-cache.ts';
 import { read } from './replica-reads.ts';
 import { stateOf } from './recall-need.ts';
@@ -89,7 +89,7 @@ export class ContextReads {
     const deadline = performance.now() + timeoutMs;
     if (!router.hosts(group)) return null;
     try {
-      const loading = machine.loader.load(id, needsOf(verb));
+      const loading = machine.loader.load(id, needsOfRead(verb));
       if (loading !== null) await loading;
       if (!router.hosts(group)) return null;
       const isFresh = consistency === 'stale' || (afterVersion !== undefined && this.versionOf(id) >= afterVersion);

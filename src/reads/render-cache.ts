@@ -276,8 +276,11 @@ class WholeWindow extends RenderedWindow {
     }
     for (; this.next <= view.lastSeq; this.next++) {
       if (inWindow(this.window, this.next)) {
-        if (this.next > view.leadingSeq) this.addSummary(prompts);
-        if (this.mayCopy(before)) this.copyKeptExchanges(before);
+        if (this.mayCopy(before)) {
+          // The summary stands before the copies.
+          if (this.next > view.leadingSeq) this.addSummary(prompts);
+          this.copyKeptExchanges(before);
+        }
         this.addPlace(prompts, this.next, before);
       }
       if (this.size > TEXT_BYTES_MAX || !this.settle()) return false;

@@ -146,6 +146,43 @@ export async function* readRange(db: Database, gte: Uint8Array, lt: Uint8Array):
   }
 }
 
+/** The part of an iterator of rows or keys that `firstOf` uses. */
+interface Cursor<T> {
+  nextv(size: number): Promise<T[]>;
+  seek(target: Uint8Array, options: { keyEncoding: 'view' }): void;
+  close(): Promise<void>;
+}
+
+/**
+ * At most `limit` items of an iterator with bounds and without a limit of its own, which is closed. `isBounded`: only as many
+ * as one read gives.
+ */
+export async function firstOf<T>(iterator: Cursor<T>, limit: number, isBounded = false): Promise<T[]> {
+  try {
+    let items: T[] = [];
+    for (;;) {
+      const page = await iterator.nextv(Math.min(ROWS_PER_READ, limit + 1 - items.length));
+      if (page.length === 0) return items;
+      const isFull = isBounded && items.length > 0;
+      if (!isFull) items = items.length === 0 ? page : items.concat(page);
+      if (isFull || items.length > limit) break;
+    }
+    await assertReadable(iterator);
+    return items.slice(0, limit);
+  } finally {
+    await iterator.close();
+  }
+}
+
+/**
+ * Throws if the iterator has skipped an unreadable block, and so may have given older versions of its rows. LevelDB tells that
+ * only at an iterator's end, where this moves it.
+ */
+export async function assertReadable(iterator: Cursor<unknown>): Promise<void> {
+  iterator.seek(Uint8Array.of(0), { keyEncoding: 'view' });
+  await iterator.nextv(1);
+}
+
 /** All rows of a small key space, by the first byte of their keys. */
 export function readSpace(db: Database, space: number): Promise<Pair[]> {
   return db.iterator({ gte: Uint8Array.of(space), lt: Uint8Array.of(space + 1) }).all();

@@ -12,7 +12,7 @@
  */
 import type { GroupId } from '../../raft/types.ts';
 import { equalBytes, list, row, UINT } from '../base/codec.ts';
-import { readRange, readSync, type Database } from './database.ts';
+import { assertReadable, firstOf, readRange, readSync, type Database } from './database.ts';
 import { addChecksum, isIntact, Space, stripChecksum, writeU16 } from './disk-format.ts';
 import type { GroupRecord } from './disk-format.ts';
 import type { DurableWriter, RowSink } from './durable-writer.ts';
@@ -122,6 +122,7 @@ export class DerivedRows {
         const [[found, value] = [NO_VALUE, NO_VALUE]] = await iterator.nextv(1);
         values.push(equalBytes(found, key) ? this.#checked(key, value) : undefined);
       }
+      await assertReadable(iterator);
     } finally {
       await iterator.close();
     }
@@ -137,10 +138,9 @@ export class DerivedRows {
       ...(above === undefined ? { gte: start } : { gt: keyOf(id, prefix + above) }),
       lt: below === undefined ? endOf(start) : keyOf(id, prefix + below),
       reverse: descending,
-      limit,
       highWaterMarkBytes: READ_AHEAD_BYTES,
     };
-    const reading = this.#disk.db.iterator(options).all();
+    const reading = firstOf(this.#disk.db.iterator(options), limit);
     const pairs = await reading.catch((error: unknown) => {
       this.discard();
       throw error;

@@ -67,6 +67,7 @@ function meter(t: TestContext): (operation: () => Promise<unknown>) => Promise<W
     scans: [
       t.mock.method(Storage.prototype, 'rows'),
       t.mock.method(Storage.prototype, 'keys'),
+      t.mock.method(Storage.prototype, 'firstRows'),
       t.mock.method(Storage.prototype, 'allRows'),
     ],
     rounds: [

@@ -45,6 +45,9 @@ it('changes no answer and no row, whatever it evicts', () => {
       for (const given of commands) {
         assert.deepEqual(run(given), plain.run(given, 0).reply);
         for (const context of CONTEXTS) {
+          // The indexes take it in place of the row.
+          const cached = machine.cache.configOf(context);
+          if (cached !== undefined) assert.deepEqual(cached, plain.config(context));
           assert.deepEqual(machine.rowsOf(context).header(context), plain.header(context));
           assert.deepEqual(machine.rowsOf(context).config(context), plain.config(context));
         }

@@ -152,7 +152,7 @@ const REFUSALS = {
   'a node without the path': (text: string) => text.replace('/v1/calls', '/v1/unknown'),
 };
 for (const [name, edit] of Object.entries(REFUSALS)) {
-  test(`with ${name}, calls stay with HTTP, and a socket is tried once a minute`, async (t) => {
+  test(`with ${name}, calls stay with HTTP, and a socket is tried ever less often`, async (t) => {
     t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
     const relay = await openRelay(t, { edit });
     const byHttp = watchHttp(t);
@@ -161,9 +161,14 @@ for (const [name, edit] of Object.entries(REFUSALS)) {
     await until('the refusal', () => relay.refusals === 1);
     await times(5, () => context.window());
     assert.deepEqual([byHttp.length, relay.handshakes], [6, 1]);
-    t.mock.timers.tick(61_000);
-    await context.window();
-    await until('the next refusal', () => relay.refusals === 2);
+    const callAfter = async (ms: number) => {
+      t.mock.timers.tick(ms);
+      await times(5, () => context.window());
+      return relay.handshakes;
+    };
+    assert.equal(await callAfter(1100), 2);
+    assert.equal(await callAfter(1100), 2);
+    assert.equal(await callAfter(1100), 3);
   });
 }
 

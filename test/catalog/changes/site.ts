@@ -63,7 +63,12 @@ export class Site {
 
   private constructor(storage: Storage) {
     this.storage = storage;
-    this.indexes = new Indexes({ storage, prices: parsePrices({}), logger: SILENT });
+    this.indexes = new Indexes({
+      storage,
+      prices: parsePrices({}),
+      logger: SILENT,
+      cachedConfig: (context) => this.machine.cache.configOf(context),
+    });
     this.machine = new Machine(storage, (_, reason) => assert.fail(reason));
     this.machine.subscribe({
       reported: (group, context, index) => this.recent.note(group, { context, index }),
