@@ -146,6 +146,8 @@ describe('router', () => {
     };
     await mesh.join(GROUP, joiner.name);
     await until('the replica to serve', () => joiner.router.hosts(GROUP));
+    // A later copy would begin reads that nobody awaits.
+    joiner.onSnapshotCopied = () => undefined;
     assert.ok(reads.length >= 3);
     await Promise.all(reads);
     assert.equal(lastSeq(joiner), 1);
