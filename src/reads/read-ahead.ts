@@ -2,6 +2,9 @@
 import type { ReadVerb } from '../queries/index.ts';
 import type { CachedContext, Needs } from '../replication/index.ts';
 
+/** Up to so many messages cost less by their keys than by an iterator. */
+const SHORT_PAGE_MESSAGES = 32;
+
 export function needsOfRead(verb: ReadVerb): Needs {
   switch (verb.verb) {
     case 'window':
@@ -18,8 +21,10 @@ export function needsOfRead(verb: ReadVerb): Needs {
       if (afterVersion !== null) return {};
       const to = Math.min(toSeq ?? Infinity, fromSeq + limit - 1);
       return {
-        messages: (header, entry) =>
-          isInUse(entry) && isShort(fromSeq, Math.min(to, header.lastSeq)) ? null : [fromSeq, to],
+        messages({ lastSeq }, entry) {
+          const count = Math.min(to, lastSeq) - fromSeq + 1;
+          return isInUse(entry) && count <= SHORT_PAGE_MESSAGES ? null : [fromSeq, to];
+        },
       };
     }
     default:
@@ -30,11 +35,6 @@ export function needsOfRead(verb: ReadVerb): Needs {
 /** Its newest messages are probably in LevelDB's memory, where a read by key does no harm. */
 function isInUse({ sawCreation, hasLoadedMessages }: CachedContext): boolean {
   return sawCreation || hasLoadedMessages;
-}
-
-/** Such a page costs less by keys than by an iterator. */
-function isShort(from: number, to: number): boolean {
-  return to - from < 32;
 }
 
 /** A context with cached texts renders only its new messages. */

@@ -154,20 +154,23 @@ interface Cursor<T> {
 }
 
 /**
- * At most `limit` items of an iterator with bounds and without a limit of its own, which is closed. `isBounded`: only as many
- * as one read gives.
+ * Reads at most `limit` items and closes the iterator, which must have a lower bound and no limit of its own.
+ * `isBounded`: keeps only the first page.
  */
 export async function firstOf<T>(iterator: Cursor<T>, limit: number, isBounded = false): Promise<T[]> {
   try {
-    let items: T[] = [];
-    for (;;) {
-      const page = await iterator.nextv(Math.min(ROWS_PER_READ, limit + 1 - items.length));
-      if (page.length === 0) return items;
-      const isFull = isBounded && items.length > 0;
-      if (!isFull) items = items.length === 0 ? page : items.concat(page);
-      if (isFull || items.length > limit) break;
+    const items: T[] = [];
+    // One more than the limit, so that a range which fits is read to its end.
+    const nextPage = () => iterator.nextv(Math.min(ROWS_PER_READ, limit + 1 - items.length));
+    let page = await nextPage();
+    while (page.length > 0) {
+      items.push(...page);
+      if (items.length > limit) break;
+      page = await nextPage();
+      if (isBounded) break;
     }
-    await assertReadable(iterator);
+    const stoppedEarly = page.length > 0;
+    if (stoppedEarly) await assertReadable(iterator);
     return items.slice(0, limit);
   } finally {
     await iterator.close();

@@ -83,7 +83,7 @@ export function groupIn(path: string): number | null {
   let crc = -1;
   for (let at = 0; at < id.length; at += id[at] === '%' ? 3 : 1) {
     crc ^= id[at] === '%' ? Number.parseInt(id.slice(at + 1, at + 3), 16) : id.charCodeAt(at);
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (0xedb88320 & -(crc & 1));
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
   }
   return (~crc >>> 0) % GROUPS;
 }

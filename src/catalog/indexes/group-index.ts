@@ -6,8 +6,15 @@ import { headerOf } from '../../storage/index.ts';
 import { type Prices, lacksModel } from '../../prices/index.ts';
 import { describe, hasCalls, purgedEntry, readContext, sumCalls, type Known } from './entries.ts';
 import { IndexBatch, type ContextCounts } from './index-batch.ts';
-import type { Entry } from './layout.ts';
-import { ENTRIES, ENTRY_ROW, positionOf, QUEUES, SUMMARY_KEY, SUMMARY_ROW } from './layout.ts';
+import {
+  ENTRIES,
+  ENTRY_ROW,
+  positionOf,
+  QUEUES,
+  SUMMARY_KEY,
+  SUMMARY_ROW,
+  type Entry,
+} from './layout.ts';
 
 const BATCH_CONTEXTS = 256;
 const READ_ROWS_MAX = 512;

@@ -6,7 +6,7 @@
  *            headers, and the last has `end`, which is "whole" or "cut"
  *   notice   {}: send no further calls, and close after the last answer
  */
-import { isObject } from '../../base/json.ts';
+import { isObject, parseOr } from '../../base/json.ts';
 import { SMALL_BYTES } from '../hooks/body-place.ts';
 
 const HEAD_BYTES_MAX = 8 * 1024;
@@ -34,7 +34,8 @@ export interface AnswerHead {
 /** Returns the fault of a message that is no call. */
 export function decodeCall(message: Buffer): CarriedCall | string {
   const headEnd = message.indexOf(LINE_FEED);
-  const head = headEnd < 0 || headEnd > HEAD_BYTES_MAX ? null : parse(message, headEnd);
+  const hasHead = headEnd >= 0 && headEnd <= HEAD_BYTES_MAX;
+  const head = hasHead ? parseOr(message.toString('latin1', 0, headEnd), null) : null;
   if (!isObject(head)) return `a call begins with a line of JSON, of up to ${HEAD_BYTES_MAX} bytes`;
   const { id, method, url, headers } = head;
   const body = message.subarray(headEnd + 1);
@@ -48,14 +49,6 @@ export function decodeCall(message: Buffer): CarriedCall | string {
 
 export function encodeHead(head: AnswerHead): Buffer {
   return Buffer.from(`${JSON.stringify(head)}\n`);
-}
-
-function parse(message: Buffer, end: number): unknown {
-  try {
-    return JSON.parse(message.toString('latin1', 0, end));
-  } catch {
-    return null;
-  }
 }
 
 function areHeaders(headers: unknown): headers is Record<string, string> {
