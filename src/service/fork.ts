@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
+import { decodeCommand, encodeCommand, findReferences, POSITION_FORMAT, quotedId, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
 import { forkedWithDefaults, packCommand, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
@@ -31,6 +31,8 @@ export async function fork({ reads, propose, attachments, format, origin, appDef
     await propose(id, encodeCommand({ type: 'cancel_copy', context: id }, format));
     throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
+  // The feed of changes needs the new format. The previous release has only applied copies in the first.
+  const copyFormat = format >= POSITION_FORMAT ? format : undefined;
   const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: true, hasOwnership: origin !== undefined };
   for (let query = start; ; ) {
     const { body, mayHaveAttachments = false } = await reads.read(source, { verb: 'copy', query }, 'linearizable', client).catch((error: unknown) => {
@@ -42,7 +44,7 @@ export async function fork({ reads, propose, attachments, format, origin, appDef
     const hasReferences = slice !== null && findReferences(body).length > 0;
     const plan = command.plan && { ...command.plan, config: forkedWithDefaults(command.plan.config, appDefaults) };
     // Readers must not find the new context before its attachments, so another command follows.
-    const reply = await propose(id, packCommand(encodeCommand({ ...command, plan, origin, isLast: command.isLast && !hasReferences })));
+    const reply = await propose(id, packCommand(encodeCommand({ ...command, plan, origin, isLast: command.isLast && !hasReferences }, copyFormat)));
     // The unfinished fork had expired: it begins again.
     if (!reply.ok && reply.code === 'context_not_found') {
       query = start;

@@ -159,6 +159,14 @@ test('on a low disk, appends and settings are refused and deletes continue', asy
   }
 });
 
+test('a fork keeps the index of its change, by which the feed finds it after a restart', async () => {
+  await until('readiness', async () => (await send('GET /health/ready')).status === 200);
+  await send('POST /v1/contexts/forked/messages', said('Hello'));
+  assert.equal((await send('POST /v1/contexts/forked/fork', { id: 'its-fork' })).status, 201);
+  const header = cluster.machine.rowsOf('its-fork').header('its-fork');
+  assert.ok((header?.changeIndex ?? 0) > 0);
+});
+
 test('a stopping node is not ready, and hands over its leaderships', async (t) => {
   const { mock } = t.mock.method(cluster.membership.transfers, 'handOver', () => 0);
   await node.close();
