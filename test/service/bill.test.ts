@@ -1,7 +1,9 @@
 /** Sums of costs when the cluster cannot give all of them, and when calls come between two pages. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { countUncovered } from '../../src/catalog/bill/accounts.ts';
 import { Bill } from '../../src/catalog/bill/bill.ts';
+import { put } from '../support/contexts-fixture.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
 function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows = new OneGroup()) {
@@ -42,4 +44,17 @@ test('a later page leaves out newer calls', async () => {
   const second = await page(first.next_cursor);
   assert.deepEqual([second.rows[0].key, second.total], ['b', first.total]);
   assert.equal((await page()).total.input_tokens, 60);
+});
+
+test("a group without indexes counts the contexts that lack their application's retention", async () => {
+  const rows = new OneGroup();
+  const metadataText = Buffer.from('{"app":"shop"}');
+  for (const [context, followsTtl] of Object.entries({ follows: true, own: false })) {
+    const app = { name: 'shop', followsTtl, followsPolicy: false, hasUpstream: false };
+    rows.run({ ...put({ metadataText, ttlSeconds: 60, app }), context });
+  }
+  const bill = new Bill({ ...ALONE, rows, prices: new Map() });
+  const { accounts } = await bill.accounts.apps('', { range: null, limit: 10, client: '' });
+  const counts = accounts.map((each) => countUncovered(each, { ttl: true, policy: false }));
+  assert.deepEqual(counts, [1]);
 });

@@ -6,11 +6,12 @@ import { DAY_MS, dayOf } from '../../base/time.ts';
 import { ledgerName, storedId, tenantTerm } from '../../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
-import { GroupTerms, type ListedRows } from '../context-scan.ts';
+import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts';
 import { compareIds, type TimeRange } from '../../queries/index.ts';
+import { describe, readContext } from '../indexes/entries.ts';
 import type { IndexReader } from '../indexes/indexes.ts';
 import { APP_FIELD, APP_TERM_START, appScope, noFollowers } from '../indexes/layout.ts';
-import { FOLLOWERS_ROW, followersKey, FOLLOWS_BITS } from '../indexes/layout.ts';
+import { FOLLOWERS_ROW, followersKey, FOLLOWS_BITS, isFollower } from '../indexes/layout.ts';
 import type { CallFilter, GroupCalls } from './group-calls.ts';
 import type { LedgerSums } from './ledger-sums.ts';
 import { appsIn, tenantsIn, type NameSource } from './names.ts';
@@ -217,18 +218,39 @@ export class Accounts {
     }
   }
 
-  /** A group adds nothing while its indexes are rebuilt. */
   async #addFollowers(found: readonly Located[], tenant: string): Promise<void> {
     const { indexes, readers } = this.#options;
     const { slices } = (await readers()).calls;
-    await indexes?.update(groupsOf(found));
+    const current = await indexes?.update(groupsOf(found));
     for (const { account, groups } of found) {
       const key = followersKey(tenant, appScope(appName(account)));
-      while (slices.isOver) await slices.next();
       for (const group of groups) {
-        addFollowers(account, FOLLOWERS_ROW.decode(indexes?.of(group)?.rows.get(key)) ?? undefined);
+        while (slices.isOver) await slices.next();
+        const kept = current?.get(group)?.rows;
+        const followers =
+          kept?.isVoid === false
+            ? FOLLOWERS_ROW.decode(kept.get(key))
+            : await this.#readFollowers(group, tenant, account.name);
+        addFollowers(account, followers ?? undefined);
       }
     }
+  }
+
+  /** For a group without indexes. */
+  async #readFollowers(group: number, tenant: string, name: string): Promise<number[]> {
+    const { rows, readers } = this.#options;
+    const { slices } = (await readers()).calls;
+    const counts = noFollowers();
+    const selection = { prefix: storedId(tenant, ''), terms: [appTerm(tenant, name)] };
+    for await (const page of contextsWithin(rows, group, selection)) {
+      for (const { context: id } of page) {
+        while (slices.isOver) await slices.next();
+        const context = readContext(rows, group, id);
+        const entry = context && describe(context).entry;
+        if (isFollower(entry)) counts[entry.follows] = (counts[entry.follows] ?? 0) + 1;
+      }
+    }
+    return counts;
   }
 
   async #addLedger({ account, groups }: Located, query: Query, range: TimeRange): Promise<void> {
@@ -248,7 +270,11 @@ function appName({ name }: Account): string {
 }
 
 function termOf(query: Query, name: string): string {
-  return 'after' in query ? tenantTerm(name) : storedId(query.appsOf, `${APP_TERM_START}${name}]`);
+  return 'after' in query ? tenantTerm(name) : appTerm(query.appsOf, name);
+}
+
+function appTerm(tenant: string, name: string): string {
+  return storedId(tenant, `${APP_TERM_START}${name}]`);
 }
 
 function filterOf(tenant: string, range: TimeRange): CallFilter {

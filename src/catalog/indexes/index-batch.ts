@@ -4,7 +4,7 @@ import { tenantOf } from '../../contexts/index.ts';
 import type { DerivedRows } from '../../storage/index.ts';
 import { Runs, type Run } from '../../prices/index.ts';
 import { ENTRIES, ENTRY_ROW, listRows, spanKey, SUMS_ROW, sumsPrefix } from './layout.ts';
-import { followersKey, FOLLOWERS_ROW, noFollowers, type Entry } from './layout.ts';
+import { followersKey, FOLLOWERS_ROW, isFollower, noFollowers, type Entry } from './layout.ts';
 
 const NO_VALUE = new Uint8Array(0);
 /** Beyond it, a sum of many runs may be rounded, and taking one out again would leave an error. */
@@ -111,8 +111,7 @@ export class IndexBatch {
 
 /** The count that has the context; '' for none. */
 function followerOf(entry: Entry | null): string {
-  const isCounted = entry !== null && entry.app !== '' && entry.status !== 'hidden';
-  return isCounted ? `${entry.app} ${entry.follows}` : '';
+  return isFollower(entry) ? `${entry.app} ${entry.follows}` : '';
 }
 
 function largestAmount({ input, output, nanos, estimate }: Run): number {

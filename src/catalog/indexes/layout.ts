@@ -164,6 +164,11 @@ export function followersKey(tenant: string, scope: string): string {
   return `a${tenant}\0${scope}`;
 }
 
+/** Whether the context counts for its application. */
+export function isFollower(entry: Entry | null): entry is Entry {
+  return entry !== null && entry.app !== '' && entry.status !== 'hidden';
+}
+
 export function noFollowers(): number[] {
   return [0, 0, 0, 0];
 }
