@@ -11,9 +11,11 @@ import { InMemoryStore, type WorkflowsStorage } from '@mastra/core/storage';
 import type { WorkflowRunState } from '@mastra/core/workflows';
 import { Memory } from '@mastra/memory';
 import { assertSameBills, Dice } from '../support/oracle/index.ts';
-import { Provider, type Block } from './anthropic.ts';
+import { Provider, type Block, type ModelRequest } from './anthropic.ts';
 import { eraseUser } from './erase-user.ts';
-import { startServer } from './mastra-app.ts';
+import { startServer, type ServerOptions } from './mastra-app.ts';
+
+type ServerKind = Pick<ServerOptions, 'isRouter' | 'hasUsage'>;
 
 const client = createClient();
 const DONE = { type: 'text', text: 'Done.' };
@@ -26,7 +28,7 @@ function use(name: string, input: object = { text: 'secret' }): Block {
 }
 
 /** A server whose model gives these answers, then ends each turn. */
-function serverWith(answers: Block[], options: FastpacaStoreOptions = {}, isRouter = false) {
+function serverWith(answers: Block[], options: FastpacaStoreOptions = {}, kind: ServerKind = {}) {
   const provider = new Provider(new Dice(1));
   const storage = new FastpacaStore({ settings, ...options });
   const agent = startServer({
@@ -34,7 +36,7 @@ function serverWith(answers: Block[], options: FastpacaStoreOptions = {}, isRout
     model: (request) => provider.answer(request, [answers.shift() ?? DONE]),
     memory: { workingMemory: { enabled: true } },
     features: ['refund', 'doctor'],
-    isRouter,
+    ...kind,
   });
   return { agent, provider, storage };
 }
@@ -81,7 +83,7 @@ for (const [kind, options] of Object.entries({ with: {}, without: { settings: {}
     const [prefix, resource, prompt] = [`router-${kind}:`, `u-${kind}`, { prompt: 'secret' }];
     const remember = use('updateWorkingMemory', { memory: 'secret' });
     const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), remember];
-    const { agent, storage } = serverWith(answers, { prefix, ...options }, true);
+    const { agent, storage } = serverWith(answers, { prefix, ...options }, { isRouter: true });
     await agent.generate('secret', { memory: { resource, thread: 't' } });
     // The run has ended, so only the stored threads tell their user.
     const memory = (await storage.getStore('memory')) ?? assert.fail();
@@ -129,7 +131,7 @@ for (const [kind, options] of Object.entries({ with: {}, without: { settings: {}
     const prompt = { prompt: 'secret' };
     const remember = use('updateWorkingMemory', { memory: 'secret' });
     const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), remember];
-    const { agent, storage } = serverWith(answers, { prefix, ...options });
+    const { agent, storage } = serverWith(answers, { prefix, ...options }, { hasUsage: false });
     storage.__registerMastra({});
     await agent.generate('secret', { memory: { resource: 'u-20', thread: 't' } });
     assert.deepEqual(await holders(prefix, 'secret'), ['resource', 'thread', 'thread', 'thread']);
@@ -137,6 +139,25 @@ for (const [kind, options] of Object.entries({ with: {}, without: { settings: {}
     assert.deepEqual(await holders(prefix, 'secret'), []);
   });
 }
+
+test('a sub-agent that no instance lists writes as the user before its caller answers', async () => {
+  const provider = new Provider(new Dice(1));
+  const answers = [use('agent-doctor', { prompt: 'secret' }), DONE];
+  const storage = new FastpacaStore({ prefix: 'unlisted:' });
+  const held: string[][] = [];
+  async function model(request: ModelRequest): Promise<Response> {
+    if (answers.length > 0) return provider.answer(request, answers.splice(0, 1));
+    // A caller that dies here leaves the store as it is now.
+    held.push(await holders('unlisted:', 'secret'));
+    await eraseUser('u-21');
+    held.push(await holders('unlisted:', 'secret'));
+    return Response.json({}, { status: 400 });
+  }
+  const agent = startServer({ storage, model, features: ['doctor'] });
+  storage.__registerMastra({});
+  await assert.rejects(agent.generate('Hi', { memory: { resource: 'u-21', thread: 't' } }));
+  assert.deepEqual(held, [['thread'], []]);
+});
 
 test('another process lists a run that waits, and approves it', async () => {
   const { agent } = serverWith([use('refund')]);

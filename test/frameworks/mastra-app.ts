@@ -27,11 +27,13 @@ type Feature = (typeof FEATURES)[number];
 
 export interface ServerOptions {
   readonly storage: MastraCompositeStore;
-  readonly model: (request: ModelRequest) => Response;
+  readonly model: (request: ModelRequest) => Response | Promise<Response>;
   readonly memory?: NonNullable<NonNullable<ConstructorParameters<typeof Memory>[0]>['options']>;
   readonly features: readonly Feature[];
   /** Only sub-agents have a memory. */
   readonly isRouter?: boolean;
+  /** Default: true. */
+  readonly hasUsage?: boolean;
 }
 
 export function png(bytes: number): Buffer {
@@ -84,7 +86,8 @@ function confirmation() {
     .commit();
 }
 
-export function startServer({ storage, model, memory = {}, features, isRouter }: ServerOptions) {
+export function startServer(options: ServerOptions) {
+  const { storage, model, memory = {}, features, isRouter, hasUsage = true } = options;
   const anthropic = createAnthropic({
     apiKey: 'none',
     baseURL: 'http://127.0.0.1',
@@ -95,7 +98,7 @@ export function startServer({ storage, model, memory = {}, features, isRouter }:
   };
   const newMemory = (): Memory => {
     const own = new Memory({ options: memory });
-    return storage.name === 'FastpacaStore' ? withUsage(own) : own;
+    return hasUsage && storage.name === 'FastpacaStore' ? withUsage(own) : own;
   };
   // The doctor inherits the memory of its caller, and does not pass it on.
   const newDoctor = (): Agent => {

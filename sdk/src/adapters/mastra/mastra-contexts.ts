@@ -14,6 +14,7 @@ import { hasCode } from '../../client/errors.ts';
 import type { ContextEntry, ContextInfo, Settings } from '../../client/types.ts';
 import { erase, gather, nameOf, prepare } from '../contexts.ts';
 import { collect, ifExists } from '../history.ts';
+import { CalledSubAgents } from './mastra-delegation.ts';
 import { readRecord, type Dated } from './mastra-records.ts';
 
 export interface Owner {
@@ -35,6 +36,7 @@ const DELEGATED_ID = /^(.+)-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/s;
 
 export class MastraContexts {
   readonly client: Client;
+  readonly called = new CalledSubAgents();
   readonly #prefix: string;
   readonly #settings: (owner: Owner) => Settings;
   readonly #subAgents: () => ReadonlySet<string>;
@@ -42,7 +44,7 @@ export class MastraContexts {
 
   constructor(client: Client, { prefix, settings, subAgents, hasRun }: MastraContextsOptions) {
     this.#hasRun = hasRun;
-    this.#subAgents = subAgents;
+    this.#subAgents = () => new Set([...subAgents(), ...this.called.names]);
     this.client = client;
     this.#prefix = prefix;
     this.#settings = settings;

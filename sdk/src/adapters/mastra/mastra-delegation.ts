@@ -1,6 +1,10 @@
 /** Evidence that a thread is a sub-agent's. Mastra tells a store nothing when it creates one. */
 import type { MastraDBMessage } from '@mastra/core/memory';
 
+/** Mastra gives a model each sub-agent as a tool. */
+const TOOL_PREFIX = 'agent-';
+const CALLED_MAX = 1000;
+
 interface Caller {
   /** Without the sub-agents that a function chooses for each request. */
   __getStaticAgents?(): Record<string, object> | undefined;
@@ -18,6 +22,20 @@ export function subAgentNames(agents: Record<string, object> = {}): Set<string> 
     }
   }
   return names;
+}
+
+/** The names that models have called last, also of sub-agents that no instance of Mastra lists. */
+export class CalledSubAgents {
+  readonly names = new Set<string>();
+
+  note(toolName: string): void {
+    if (!toolName.startsWith(TOOL_PREFIX)) return;
+    const name = toolName.slice(TOOL_PREFIX.length);
+    this.names.delete(name);
+    this.names.add(name);
+    const [oldest = ''] = this.names;
+    if (this.names.size > CALLED_MAX) this.names.delete(oldest);
+  }
 }
 
 /** Ids of the threads that the results of sub-agents name. */

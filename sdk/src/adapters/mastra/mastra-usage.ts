@@ -47,7 +47,9 @@ export function usageProcessor(
       state.open = { provider: model.provider, model: model.modelId };
     },
     processLLMResponse: (response) => close(response.state, reportOf(response)),
-    processOutputStep({ state, finishReason, messageList }) {
+    processOutputStep({ state, finishReason, messageList, toolCalls = [] }) {
+      // The tools run next, and a sub-agent's first write must know its user.
+      for (const { toolName } of toolCalls) contexts.called.note(toolName);
       // Mastra shows no response that comes from its cache either.
       if (finishReason && finishReason !== 'error') close(state, undefined);
       return messageList;
