@@ -7,7 +7,7 @@
  */
 import type { OutgoingHttpHeaders } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, nullOn } from '../base/errors.ts';
 import { reasonOf } from '../base/job.ts';
 import { within } from '../base/pause.ts';
 import { plainId, type Usage } from '../contexts/index.ts';
@@ -127,13 +127,18 @@ export class StoredCall {
 
   /** A command that was on its way has begun the call after all. */
   async #undo(begun: OpenTurn | OpenAside): Promise<void> {
-    await begun.open.cancel(begun.kind === 'turn' ? begun.question : null);
-    // An erasure of the user may have missed this context. One whose id comes from an
-    // Idempotency-Key is not purged, because a retry needs that id.
-    const { parts, call } = this.#running;
+    const { store } = this.#running.parts;
     const { context } = begun.conversation;
-    if (begun.isCreated && call.idempotencyKey === null)
-      await persist(() => parts.store.purge(context));
+    const question = begun.kind === 'turn' ? begun.question : null;
+    // An erasure by a filter may have missed a new context.
+    if (begun.isCreated && this.#running.call.idempotencyKey === null) {
+      await begun.open.cancel(question);
+      await persist(() => store.purge(context));
+    } else if (begun.isCreated && begun.kind === 'turn' && (await store.keepsPeople())) {
+      await begun.open.cancel();
+      // A retry needs the id that its key gives, and may have written there already.
+      await persist(() => store.clear(context, begun.version)).catch(nullOn('conflict'));
+    } else await begun.open.cancel(question);
   }
 
   async #preparePrompt(turn: AttemptedTurn): Promise<void> {

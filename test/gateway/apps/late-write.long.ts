@@ -4,17 +4,27 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { newDirectory } from '../../storage/stores.ts';
-import { until } from '../../support/processes.ts';
+import { call, until } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
 import { startApps, telling } from './setup.ts';
 
 const file = join(newDirectory(), 'apps.json');
 writeFileSync(file, '{"*": {"if_store_fails": "answer"}}');
-const { node, ask, get, stored } = await startApps({ env: { FASTPACA_APPS_FILE: file } });
+const { node, url, ask, get, stored, contextsOf } = await startApps({
+  env: { FASTPACA_APPS_FILE: file },
+});
 const { store } = node;
+const KEY = { 'idempotency-key': 'k' };
+
+interface Steps {
+  /** Between the answer and the command. */
+  readonly before?: () => Promise<unknown>;
+  /** Between the command and its reply. */
+  readonly after?: () => Promise<unknown>;
+}
 
 /** Holds back the call's first command until it is answered. Resolves to its context. */
-async function askWithLateWrite(t: TestContext, app: string, headers = {}): Promise<string> {
+async function askWithLateWrite(t: TestContext, app: string, headers = {}, steps: Steps = {}) {
   const calls = await store.atomicCalls();
   const answered = Promise.withResolvers<void>();
   const applied = Promise.withResolvers<string>();
@@ -24,7 +34,8 @@ async function askWithLateWrite(t: TestContext, app: string, headers = {}): Prom
     isProposed = true;
     mock.restore();
     await answered.promise;
-    const outcome = calls.begin(beginning);
+    await steps.before?.();
+    const outcome = calls.begin(beginning).finally(steps.after);
     applied.resolve(outcome.then(() => beginning.context));
     return outcome;
   });
@@ -42,13 +53,34 @@ test('its new context is purged, because an erasure may have missed it', async (
   await until('it is purged', async () => (await get(id))['error'] === 'context_not_found');
 });
 
-test('with a key it is taken back, and a retry is stored in its place', async (t) => {
-  const key = { 'idempotency-key': 'k' };
-  const id = await askWithLateWrite(t, 'keyed', key);
-  await until('it is taken back', async () => (await stored(id)).length === 0);
+test('with a key it is erased, and a retry is stored in its place', async (t) => {
+  const id = await askWithLateWrite(t, 'keyed', KEY);
+  await until('it is erased', async () => (await get(id))['erasing'] === true);
+  assert.deepEqual(await stored(id), []);
   await until('a retry is stored', async () => {
-    await ask('keyed', [user('Q1')], telling('A2'), key);
+    await ask('keyed', [user('Q1')], telling('A2'), KEY);
     return (await stored(id)).length === 2;
   });
   assert.deepEqual(await stored(id), ['Q1', telling('A2')]);
+});
+
+test('a retry that was faster than that erasure stays', async (t) => {
+  const clear = t.mock.method(store, 'clear');
+  const after = () =>
+    until('a retry is stored', async () => {
+      await ask('faster', [user('Q1')], telling('A2'), KEY);
+      return (await contextsOf('faster'))[0]?.texts.length === 2;
+    });
+  const id = await askWithLateWrite(t, 'faster', KEY, { after });
+  await until('the erasure is proposed', () => clear.mock.callCount() > 0);
+  await assert.rejects(clear.mock.calls[0]?.result ?? assert.fail(), { code: 'conflict' });
+  assert.deepEqual(await stored(id), ['Q1', telling('A2')]);
+});
+
+test('it is refused if its user has been erased', async (t) => {
+  const erase = () => call(`${url}/v1/contexts?purge=true&user=ada`, 'DELETE');
+  const before = () => until('she is erased', async () => (await erase()).status === 204);
+  const late = askWithLateWrite(t, 'named', { ...KEY, 'fastpaca-user': 'ada' }, { before });
+  await assert.rejects(late, { code: 'conflict' });
+  assert.deepEqual(await contextsOf('named'), []);
 });
