@@ -19,8 +19,6 @@ import { inTurns } from '../base/in-turns.ts';
 import { Job, type JobLog } from '../base/job.ts';
 import type { ClusterNode } from '../cluster/index.ts';
 import {
-  FACTS_FORMAT,
-  encodeCommand,
   hasImage,
   hasPromisedRows,
   IMAGE_STEP_ROWS_MAX,
@@ -33,7 +31,7 @@ import {
   type Command,
   type Reply,
 } from '../contexts/index.ts';
-import type { Router } from '../replication/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 import type { Thaws } from '../service/index.ts';
 import { headerOf, rowsOf, type Storage } from '../storage/index.ts';
 import type { IdleContexts } from './idle-contexts.ts';
@@ -291,7 +289,7 @@ export class Cooling {
 
   /** The context's image after the command; 0 if the command is outdated, or its fate unknown. */
   async #propose(command: Command): Promise<number> {
-    const bytes = encodeCommand(command, FACTS_FORMAT);
+    const bytes = encodeForCluster(this.#options.router, command);
     const proposed = this.#options.router.propose(groupOf(command.context), bytes, 'essential');
     const reply = (await proposed.catch(() => null)) as Reply | null;
     return reply?.ok === true && reply.type === 'cooling' ? reply.image : 0;

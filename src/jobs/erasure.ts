@@ -6,13 +6,12 @@
 import { Job, reasonOf } from '../base/job.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
-import { archiveErasure, ERASED_TABLES, encodeCommand, incarnationOf, type ArchiveErasure, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
+import { archiveErasure, ERASED_TABLES, incarnationOf, type ArchiveErasure, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import type { Router } from '../replication/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 import { headerOf, type Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { ArchiveControl } from './archive-control.ts';
-import { commandFormat } from './command-format.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { LedGroups } from './led-groups.ts';
 import { eraseMessages, type ErasedRows } from './message-erasure.ts';
@@ -233,7 +232,7 @@ export class Erasure {
 
   private async propose(group: GroupId, command: Command): Promise<void> {
     const { router } = this.options;
-    await router.propose(group, encodeCommand(command, commandFormat(router)), 'essential');
+    await router.propose(group, encodeForCluster(router, command), 'essential');
   }
 
   /** Takes the contexts that are done out of `erasures`, and returns whether all are. */

@@ -4,14 +4,8 @@
  */
 import type { GroupId } from '../../raft/types.ts';
 import { Job, type JobLog } from '../base/job.ts';
-import {
-  archiveErasure,
-  encodeCommand,
-  ERASED_TABLES,
-  FACTS_FORMAT,
-  type Command,
-} from '../contexts/index.ts';
-import type { Router } from '../replication/index.ts';
+import { archiveErasure, ERASED_TABLES, type Command } from '../contexts/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { ArchiveControl } from './archive-control.ts';
 import { LedGroups } from './led-groups.ts';
@@ -25,7 +19,7 @@ const WAITING_PER_GROUP_MAX = 1000;
 export interface ExpiredRowsOptions {
   readonly leads: (group: GroupId) => boolean;
   readonly storage: Pick<Storage, 'listed' | 'get' | 'keys'>;
-  readonly router: Pick<Router, 'propose'>;
+  readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   readonly archive: Pick<ArchiveControl, 'erase'>;
   readonly logger: JobLog;
 }
@@ -85,6 +79,7 @@ export class ExpiredRows {
 
   async #propose(group: GroupId, command: Command): Promise<void> {
     this.#groups.assertLeads(group);
-    await this.#options.router.propose(group, encodeCommand(command, FACTS_FORMAT), 'essential');
+    const { router } = this.#options;
+    await router.propose(group, encodeForCluster(router, command), 'essential');
   }
 }

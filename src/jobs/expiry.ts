@@ -7,12 +7,11 @@ import { Job, reasonOf } from '../base/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { decodeConfig, draftDueAt, encodeCommand, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply } from '../contexts/index.ts';
-import type { Router } from '../replication/index.ts';
+import { decodeConfig, draftDueAt, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply } from '../contexts/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 import type { Indexes } from '../catalog/index.ts';
 import { headerOf, rowsOf, type Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
-import { commandFormat } from './command-format.ts';
 
 const SCAN_INTERVAL_MS = 5000;
 /** Groups scanned at a time, so that their deletions of drafts share a sync. */
@@ -148,7 +147,7 @@ export class Expiry {
     if (this.options.now() < endsAt) return endsAt;
     const rows = rowsOf(this.options.storage, group);
     const isRenewed = (id: string): boolean => this.renewedUntil(context, id, readDraft(rows, context, id)) > this.options.now();
-    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }, commandFormat(this.options.router)), 'essential');
+    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeForCluster(this.options.router, { type: 'expire', context }), 'essential');
     return endsAt;
   }
 
@@ -163,7 +162,7 @@ export class Expiry {
       const endsAt = draft === null ? dueAt : Math.max(draftDueAt(draft), this.renewedUntil(context, id, draft));
       dueAt = Math.min(dueAt, endsAt);
       for (let isLeft = now() >= endsAt; isLeft && !this.job.isClosed; ) {
-        const reply = (await router.propose(group, encodeCommand({ type: 'draft_end', context, draft: id, reason: 'expired' }), 'essential')) as Reply;
+        const reply = (await router.propose(group, encodeForCluster(router, { type: 'draft_end', context, draft: id, reason: 'expired' }), 'essential')) as Reply;
         isLeft = reply.ok && reply.type === 'draft_end' && reply.isLeft;
       }
     }

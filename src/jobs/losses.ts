@@ -4,7 +4,6 @@ import type { ImageKey, LossKeeper } from '../../archiver/index.ts';
 import { groupOf } from '../base/context-id.ts';
 import { TimeSlices } from '../base/time-slices.ts';
 import {
-  encodeCommand,
   encodeHeader,
   hasImage,
   hasLeft,
@@ -25,7 +24,7 @@ import {
   type StoredRow,
 } from '../contexts/index.ts';
 import { packCommand } from '../ingest/index.ts';
-import type { Router } from '../replication/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 import type { Indexes } from '../catalog/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -144,7 +143,7 @@ export class Losses implements LossKeeper {
   }
 
   async #propose(command: Command): Promise<void> {
-    const bytes = packCommand(encodeCommand(command, POSITION_FORMAT));
+    const bytes = packCommand(encodeForCluster(this.#options.router, command));
     if (!(await this.#options.router.proposeLed(groupOf(command.context), bytes)))
       throw new Error(`the command ${command.type} was not applied in time`);
   }

@@ -8,14 +8,9 @@ import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { Job } from '../base/job.ts';
-import {
-  archiveErasure,
-  encodeCommand,
-  hasReservationEnded,
-  FACTS_FORMAT,
-} from '../contexts/index.ts';
+import { archiveErasure, hasReservationEnded } from '../contexts/index.ts';
 import type { ArchiveErasure } from '../contexts/index.ts';
-import type { Router } from '../replication/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { ArchiveControl } from './archive-control.ts';
@@ -42,7 +37,7 @@ export interface SweeperOptions {
     status(group: GroupId): { readonly applied: number } | undefined;
   };
   readonly storage: Pick<Storage, 'listed' | 'get'>;
-  readonly router: Pick<Router, 'propose'>;
+  readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   readonly erasure: Pick<Erasure, 'checkReplicas'>;
   readonly archive: Pick<ArchiveControl, 'erase' | 'cleanIndex'>;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
@@ -179,7 +174,7 @@ export class Sweeper {
   ): Promise<void> {
     await inTurns(contexts, COMMANDS_AT_ONCE, async (purged) => {
       this.#groups.assertLeads(group);
-      const command = encodeCommand({ type, ...purged }, FACTS_FORMAT);
+      const command = encodeForCluster(this.#options.router, { type, ...purged });
       await this.#options.router.propose(group, command, 'essential');
     });
   }

@@ -1,7 +1,7 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
-import { authoredPage, ownershipOf, shareOf, type AuthoredQuery, currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { authoredPage, ownershipOf, shareOf, type AuthoredQuery, currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -226,7 +226,7 @@ function authoredAnswer({ rows, id: context, header, config }: ForkSource, query
 function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
   const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkMarker(query.to));
   if ('ok' in command) throw replyError(source.id, command);
-  return Buffer.from(encodeCommand(command));
+  return Buffer.from(encodeCommand(command, COMMAND_FORMAT_MIN));
 }
 
 /** f64 last seq of the export, f64 next seq (0: none), then one message a line. */

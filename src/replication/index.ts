@@ -4,6 +4,7 @@
  */
 export { archivedRecords, TrimmedContexts } from './archived-copy.ts';
 export { GroupBackups } from './backups.ts';
+export { encodeForCluster } from './cluster-format.ts';
 export { StateComparison } from './comparison.ts';
 export type { CachedContext } from './context-cache.ts';
 export type { Needs } from './context-loader.ts';

@@ -3,8 +3,8 @@
  * while the client reads, or as links.
  */
 import { Readable } from 'node:stream';
-import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, formatOf, findLargeTexts, findReferences, INLINE_BYTES, LIFE_FORMAT, PIECE_BYTES, piecesOf, type CommandOf, type LargeText, type Reply } from '../contexts/index.ts';
-import { packCommand, unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
+import { decodeCommand, decodePiece, decodeStoredAttachments, findLargeTexts, findReferences, INLINE_BYTES, PIECE_BYTES, piecesOf, type Command, type CommandOf, type LargeText, type Reply } from '../contexts/index.ts';
+import { unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { withLinks, type ReadAnswer, type ReadVerb, accepted, notApplied } from '../queries/index.ts';
 
@@ -21,7 +21,7 @@ type Piece = Pick<CommandOf<'attach'>, 'bytes' | 'content'>;
 type Judged = Pick<CommandOf<'attach'>, 'incarnation' | 'erasedVersion'>;
 
 interface AttachmentAccess {
-  readonly propose: (id: string, command: Uint8Array) => Promise<Reply>;
+  readonly propose: (command: Command) => Promise<Reply>;
   /** Reads from a replica of the context's group. */
   readonly read: (id: string, verb: ReadVerb) => Promise<ReadAnswer>;
 }
@@ -135,7 +135,7 @@ export class Attachments {
     for (let number = 0; ; ) {
       const piece = await pieceAt(number);
       if (piece === null) throw new ApiError('conflict', 'An attachment was erased while it was copied. Nothing was applied.');
-      const reply = await this.access.propose(id, packCommand(encodeCommand({ type: 'attach', context: id, sha, piece: number, ...piece, ...judged }, LIFE_FORMAT))).catch((error: unknown) => {
+      const reply = await this.access.propose({ type: 'attach', context: id, sha, piece: number, ...piece, ...judged }).catch((error: unknown) => {
         throw notApplied(error, 'A file could not be stored in time. Nothing was applied. Retry.');
       });
       if (!reply.ok && NO_WRITES.has(reply.code)) return false;
@@ -149,7 +149,7 @@ export class Attachments {
   private async create(id: string, command: Uint8Array): Promise<boolean> {
     const write = decodeCommand(unpackCommand(command) ?? command);
     if (write?.type !== 'append' || write.create === null || write.ifVersion > 0) return false;
-    await this.access.propose(id, packCommand(encodeCommand({ type: 'put', context: id, settings: write.create, ifConfigRevision: 0, mustExist: false }, formatOf(command))));
+    await this.access.propose({ type: 'put', context: id, settings: write.create, ifConfigRevision: 0, mustExist: false });
     return true;
   }
 }

@@ -2,8 +2,8 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, encodeCommand, findReferences, POSITION_FORMAT, quotedId, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
-import { forkedWithDefaults, packCommand, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
+import { decodeCommand, findReferences, quotedId, type Command, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
+import { forkedWithDefaults, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Attachments } from './attachments.ts';
@@ -15,24 +15,20 @@ const UNTOUCHED = { incarnation: 0, erasedVersion: 0 };
 
 interface ForkAccess {
   readonly reads: Pick<ContextReads, 'read'>;
-  readonly propose: (id: string, command: Uint8Array) => Promise<Reply>;
+  readonly propose: (command: Command) => Promise<Reply>;
   readonly attachments: Pick<Attachments, 'copy'>;
-  /** Command format of the cluster. */
-  readonly format: number;
   readonly origin?: Origin | undefined;
   readonly appDefaults?: AppDefaults | undefined;
 }
 
 /** Resolves once readers find the new context. Throws ApiError context_exists, and those of reads and writes. */
-export async function fork({ reads, propose, attachments, format, origin, appDefaults }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
+export async function fork({ reads, propose, attachments, origin, appDefaults }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
   const cancel = async (error: unknown): Promise<never> => {
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
-    await propose(id, encodeCommand({ type: 'cancel_copy', context: id }, format));
+    await propose({ type: 'cancel_copy', context: id });
     throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
-  // The feed of changes needs the new format. The previous release has only applied copies in the first.
-  const copyFormat = format >= POSITION_FORMAT ? format : undefined;
   const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: true, hasOwnership: origin !== undefined };
   for (let query = start; ; ) {
     const { body, mayHaveAttachments = false } = await reads.read(source, { verb: 'copy', query }, 'linearizable', client).catch((error: unknown) => {
@@ -44,7 +40,7 @@ export async function fork({ reads, propose, attachments, format, origin, appDef
     const hasReferences = slice !== null && findReferences(body).length > 0;
     const plan = command.plan && { ...command.plan, config: forkedWithDefaults(command.plan.config, appDefaults) };
     // Readers must not find the new context before its attachments, so another command follows.
-    const reply = await propose(id, packCommand(encodeCommand({ ...command, plan, origin, isLast: command.isLast && !hasReferences }, copyFormat)));
+    const reply = await propose({ ...command, plan, origin, isLast: command.isLast && !hasReferences });
     // The unfinished fork had expired: it begins again.
     if (!reply.ok && reply.code === 'context_not_found') {
       query = start;

@@ -2,11 +2,11 @@
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
-import { encodeCommand, ERASED_AT_ONCE, personHash, POSITION_FORMAT } from '../contexts/index.ts';
+import { ERASED_AT_ONCE, personHash } from '../contexts/index.ts';
 import type { AuthoredCursor, Command, Reply, Share } from '../contexts/index.ts';
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
-import type { Router } from '../replication/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 
 /** The request behind a write. */
 export interface Requester {
@@ -31,7 +31,7 @@ export type PersonErased = 'purged' | 'redacted' | 'left';
 
 interface PeopleOptions {
   readonly reads: Pick<ContextReads, 'read'>;
-  readonly router: Pick<Router, 'propose'>;
+  readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   /** Also while disks are low. */
   readonly propose: (command: Command) => Promise<Reply>;
 }
@@ -95,7 +95,7 @@ export class People {
     const inGroup = async (group: number): Promise<void> => {
       for (const isFinal of [false, true]) {
         const command = { type: 'fence', context: '', person, isFinal } as const;
-        const encoded = encodeCommand(command, POSITION_FORMAT);
+        const encoded = encodeForCluster(this.#options.router, command);
         accepted(
           '',
           'fence',

@@ -4,16 +4,16 @@ import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { within } from '../base/pause.ts';
 import { repeatIfUnknown } from '../base/repeat-write.ts';
-import { FACTS_FORMAT, encodeCommand, type Command, type Reply } from '../contexts/index.ts';
+import type { Command, Reply } from '../contexts/index.ts';
 import { packCommand } from '../ingest/index.ts';
-import type { Router, Urgency } from '../replication/index.ts';
+import { encodeForCluster, type Router, type Urgency } from '../replication/index.ts';
 import { accepted, notApplied } from '../queries/index.ts';
 
 type Needed = Omit<Extract<Reply, { readonly code: 'image_needed' }>, 'ok' | 'code'>;
 
 interface ThawOptions {
   readonly archive: Pick<ArchiveReads, 'image'>;
-  readonly router: Pick<Router, 'propose'>;
+  readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   readonly timeoutMs: number;
 }
 
@@ -77,10 +77,15 @@ export class Thaws {
         );
       const { manifest, pages } = part.value;
       const isLast = page === manifest.length - 1;
-      const command = encodeCommand(
-        { type: 'thaw', context, image, page, isLast, rows: pages.flat() },
-        FACTS_FORMAT,
-      );
+      const rows = pages.flat();
+      const command = encodeForCluster(router, {
+        type: 'thaw',
+        context,
+        image,
+        page,
+        isLast,
+        rows,
+      });
       const propose = () => router.propose(groupOf(context), packCommand(command), urgency);
       const reply = await repeatIfUnknown(propose).catch((error: unknown) => {
         throw notApplied(error);

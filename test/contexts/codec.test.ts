@@ -177,11 +177,11 @@ const plain = (value: unknown): unknown => structuredClone(value);
 
 describe('commands as bytes', () => {
   it('come back as they were', () => {
-    fc.assert(fc.property(command, (given) => assert.deepEqual(plain(decodeCommand(encodeCommand(given))), plain(given))));
+    fc.assert(fc.property(command, (given) => assert.deepEqual(plain(decodeCommand(encodeCommand(given, 1))), plain(given))));
   });
 
   it('carry their stamp at a fixed place', () => {
-    const encoded = encodeCommand(append([message('user', [text()])]));
+    const encoded = encodeCommand(append([message('user', [text()])]), 1);
     assert.equal(stampOf(encoded), 0);
     setStamp(encoded, 1_700_000_000_123);
     assert.equal(stampOf(encoded), 1_700_000_000_123);
@@ -192,7 +192,7 @@ describe('commands as bytes', () => {
   });
 
   it('are views into the entry, nothing is copied', () => {
-    const decoded = decodeCommand(encodeCommand(append([message('user', [text('a')]), message('user', [text('b')])])));
+    const decoded = decodeCommand(encodeCommand(append([message('user', [text('a')]), message('user', [text('b')])]), 1));
     assert.ok(decoded?.type === 'append');
     assert.equal(decoded.messages[0]?.partsText.buffer, decoded.messages[1]?.partsText.buffer);
   });
@@ -200,7 +200,7 @@ describe('commands as bytes', () => {
   it('truncated or longer ones are null', () => {
     fc.assert(
       fc.property(command, (given) => {
-        const encoded = encodeCommand(given);
+        const encoded = encodeCommand(given, 1);
         for (let length = 0; length < Math.min(encoded.length, 600); length++) assert.equal(decodeCommand(encoded.slice(0, length)), null);
         assert.equal(decodeCommand(Uint8Array.from([...encoded, 0])), null);
       }),
@@ -211,7 +211,7 @@ describe('commands as bytes', () => {
   it('damaged ones never throw', () => {
     fc.assert(
       fc.property(command, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 6 }), (given, hits) => {
-        const encoded = encodeCommand(given);
+        const encoded = encodeCommand(given, 1);
         for (const [at, value] of hits) encoded[at % encoded.length] = value;
         decodeCommand(encoded);
       }),

@@ -82,7 +82,7 @@ test("an id of the store is free two days after its erasure, a client's never", 
   assert.equal(named.head.status, 'purged');
   assert.equal(own.header('c'), undefined);
   assert.equal(stageOf(own), '');
-  const late = screen(own, encodeCommand(append([user()])));
+  const late = screen(own, encodeCommand(append([user()]), 1));
   assert.deepEqual(late, { ok: false, code: 'context_not_found' }, 'it stays out of the log');
 });
 

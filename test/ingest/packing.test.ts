@@ -6,7 +6,7 @@ import { decodeCommand, encodeCommand, formatOf, setStamp, stampOf } from '../..
 import { commandBytes, packCommand, unpackCommand } from '../../src/ingest/ingest.ts';
 import { append, message, text } from '../support/contexts-fixture.ts';
 
-const LARGE = encodeCommand(append(Array.from({ length: 100 }, (_, i) => message('user', [text(`message ${i} of many that are much alike, as they are in conversations`.repeat(3))]))));
+const LARGE = encodeCommand(append(Array.from({ length: 100 }, (_, i) => message('user', [text(`message ${i} of many that are much alike, as they are in conversations`.repeat(3))]))), 1);
 
 describe('packing', () => {
   it('makes a large command smaller and gives it back, its stamp aside', () => {
@@ -23,7 +23,7 @@ describe('packing', () => {
     const noise = new Uint8Array(64 * 1024).map((_, i) => (Math.imul(i, 2_654_435_761) >>> 11) ^ (Math.imul(i * i, 40_503) >>> 7));
     noise.set([1, 2]);
     for (const command of [LARGE.subarray(0, 8 * 1024 - 1), noise, new Uint8Array(1024 * 1024 + 1)]) assert.equal(packCommand(command), command);
-    const small = encodeCommand(append([message('user', [text()])]));
+    const small = encodeCommand(append([message('user', [text()])]), 1);
     assert.equal(unpackCommand(small), small);
     assert.equal(commandBytes(small), small.length);
   });

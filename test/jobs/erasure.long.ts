@@ -137,7 +137,7 @@ describe('erasure', () => {
     await leader.store.put('c', {});
     for (let i = 1; i <= 6; i++) await leader.store.append('c', Buffer.from(JSON.stringify({ message: { id: `${SECRET}-${i}-`, role: 'user', parts: [{ type: 'text', text: `${SECRET}-${i}-` }, { type: 'tool_call', toolCallId: `${SECRET}-${i}-` }] } })), null);
     await leader.store.compact('c', Buffer.from(JSON.stringify({ replacement: [{ role: 'user', parts: [{ type: 'text', text: `${SECRET}-summary-` }] }], keep_from_seq: 6 })));
-    const run = (command: Command): Promise<unknown> => leader.router.propose(GROUP, encodeCommand(command), 'normal');
+    const run = (command: Command): Promise<unknown> => leader.router.propose(GROUP, encodeCommand(command, 1), 'normal');
     const nobody = new Uint8Array();
     const edit = { type: 'edit', context: 'c', idText: nobody, message: null, ifVersion: -1, model: '' } as const;
     await run({ ...edit, seq: 2, erase: true });
@@ -162,7 +162,7 @@ describe('erasure', () => {
     const asked = new Set<string>();
     const leader = await start(archiveOf(({ kind }) => asked.add(kind).size > 0));
     await converse(leader);
-    await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq: 3, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }), 'normal');
+    await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq: 3, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }, 1), 'normal');
     erasures.get(leader.name)?.check(GROUP);
     await until('the round', async () => asked.has('messages'));
     await until('the purge', isPurged);
@@ -180,7 +180,7 @@ describe('erasure', () => {
     await converse(leader);
     await stopFollower(leader);
     for (const seq of [3, 4]) {
-      await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }), 'normal');
+      await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }, 1), 'normal');
       erasures.get(leader.name)?.check(GROUP);
       await until(`message ${seq}`, () => asked.includes(`message ${seq}`));
       assert.equal(decodeMessageRow(leader.machine.rowsOf('c').get('message', 'c', seq) ?? assert.fail())?.isErased, true);
@@ -218,7 +218,7 @@ describe('erasure', () => {
     const to = Array.from({ length: 5000 }, (_, i) => `fork-${i}`).find((id) => groupOf(id) === GROUP) ?? assert.fail();
     const command = copyCommand({ rows, id: 'c', header, config }, { to, atSeq: null, version: null, fromSeq: 1, metadata: null });
     if ('ok' in command) assert.fail(command.code);
-    await leader.router.propose(GROUP, encodeCommand({ ...command, isLast: false }), 'normal');
+    await leader.router.propose(GROUP, encodeCommand({ ...command, isLast: false }, 1), 'normal');
     await assert.rejects(leader.store.reads.read(to, { verb: 'get' }, 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
     await leader.store.purge(to);
     for (const erasure of erasures.values()) erasure.check(GROUP);

@@ -1,7 +1,7 @@
 /** The expiry of drafts, with rows in memory and a clock that the test sets. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeCommand } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, decodeCommand, formatOf } from '../../src/contexts/index.ts';
 import { Expiry, type ExpiryOptions } from '../../src/jobs/expiry.ts';
 import { created } from '../support/contexts-fixture.ts';
 import { until } from '../support/processes.ts';
@@ -15,7 +15,7 @@ test('a renewed draft lasts for its whole ttl from the renewal, and no longer', 
   rows.run({ type: 'draft_open', ...draft }, OPENED_AT);
   let now = OPENED_AT + 50_000;
   let passes = 0;
-  const proposed = new Set<string | undefined>();
+  const proposed = new Set<string>();
   const storage: ExpiryOptions['storage'] = {
     listed: async (_group, table, page) => (table === 'draft' && !page.after ? ['c'] : []),
     get: (_group, table, context, key) => rows.get(table, context, key),
@@ -33,7 +33,7 @@ test('a renewed draft lasts for its whole ttl from the renewal, and no longer', 
     router: {
       hasFormat: () => true,
       async propose(_group, command) {
-        proposed.add(decodeCommand(command)?.type);
+        proposed.add(`${decodeCommand(command)?.type} in ${formatOf(command)}`);
         return { ok: true, type: 'draft_end', isLeft: false };
       },
     },
@@ -51,5 +51,5 @@ test('a renewed draft lasts for its whole ttl from the renewal, and no longer', 
   expiry.open();
   t.after(() => expiry.job.close());
   assert.deepEqual(await proposedAt(109_999), []);
-  assert.deepEqual(await proposedAt(110_000), ['draft_end']);
+  assert.deepEqual(await proposedAt(110_000), [`draft_end in ${COMMAND_FORMAT}`]);
 });

@@ -86,7 +86,7 @@ describe('state machine', () => {
   it('time never runs backwards in a context, whatever a leader’s clock says', async () => {
     const { machine } = await startOne();
     const run = (index: number, stampMs: number, command: Command): unknown => {
-      const data = encodeCommand(command);
+      const data = encodeCommand(command, 1);
       setStamp(data, stampMs);
       return machine.apply(GROUP, { term: 1, index, type: EntryType.normal, data });
     };
@@ -100,7 +100,7 @@ describe('state machine', () => {
 
   it('stops rather than answer a command of a later version, which other replicas may read', async () => {
     mesh = await Mesh.start(1, { groups: [GROUP] });
-    const data = encodeCommand({ type: 'tombstone', context: 'c' });
+    const data = encodeCommand({ type: 'tombstone', context: 'c' }, 1);
     data[0] = COMMAND_FORMAT + 1;
     assert.throws(() => mesh.node('node-1').machine.apply(GROUP, { term: 1, index: 9, type: EntryType.normal, data }), /is in command format 10, this program reads up to 9/);
   });
@@ -174,7 +174,7 @@ describe('state machine', () => {
     await node.store.put('c', { policy: { strategy: 'last_n', limit: 3, skipKinds: [], targetRatio: 0.5, pin: true } });
     await node.store.append('c', Buffer.from('{"message":{"role":"system","parts":[]}}'), null);
     for (let i = 2; i <= 12; i++) await node.store.append('c', message(`m${i}`), null);
-    const reply = await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 8, version: 12, configRevision: 0 }], tailKeep: 2 }), 'essential');
+    const reply = await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 8, version: 12, configRevision: 0 }], tailKeep: 2 }, 1), 'essential');
     assert.deepEqual(reply, { ok: true, type: 'ack_archived' });
     const rows = node.machine.rowsOf('c');
     const header = rows.header('c');
@@ -189,7 +189,7 @@ describe('state machine', () => {
   it('an archived message above the trimmed part that is gone is damage', async () => {
     const node = await startOne();
     await fill(node);
-    await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 5, version: 5, configRevision: 0 }], tailKeep: 100 }), 'essential');
+    await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 5, version: 5, configRevision: 0 }], tailKeep: 100 }, 1), 'essential');
     node.storage.put(GROUP, { table: 'message', context: 'c', key: 2, value: null });
     assert.throws(() => node.machine.rowsOf('c').get('message', 'c', 2), DamageError);
   });
@@ -199,7 +199,7 @@ describe('state machine', () => {
     await fill(node, 1);
     const foreign = Array.from({ length: 50 }, (_, i) => `other-${i}`).find((id) => groupOf(id) !== GROUP) ?? assert.fail();
     const acks = ['c', foreign].map((context) => ({ context, upto: 1, version: 1, configRevision: 0 }));
-    const reply = await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks, tailKeep: 0 }), 'essential');
+    const reply = await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks, tailKeep: 0 }, 1), 'essential');
     assert.deepEqual(reply, { ok: false, code: 'invalid_command' });
     assert.equal(node.machine.rowsOf('c').header('c')?.archivedSeq, 0);
   });

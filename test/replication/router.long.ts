@@ -7,8 +7,8 @@ import { ApiError } from '../../src/base/errors.ts';
 import { append as appendOf, user } from '../support/contexts-fixture.ts';
 import { GROUP, Mesh, type MeshNode, until } from '../support/mesh.ts';
 
-const put = (context = 'c'): Uint8Array => encodeCommand({ type: 'put', context, settings: {}, ifConfigRevision: -1, mustExist: false });
-const append = (): Uint8Array => encodeCommand(appendOf([user()]));
+const put = (context = 'c'): Uint8Array => encodeCommand({ type: 'put', context, settings: {}, ifConfigRevision: -1, mustExist: false }, 1);
+const append = (): Uint8Array => encodeCommand(appendOf([user()]), 1);
 
 function refusal(code: string, outcome?: string): (error: unknown) => boolean {
   return (error) => error instanceof ApiError && error.code === code && error.fields['outcome'] === outcome;
@@ -180,7 +180,7 @@ describe('router', () => {
     assert.match(answer, new RegExp(`"not_leader","leaderNode":"${leader.name}"`));
     leader.isLowOnSpace = true;
     for (const node of mesh.nodes.values()) await assert.rejects(node.router.propose(GROUP, put(), 'normal'), refusal('read_only', 'not_applied'));
-    await second.router.propose(GROUP, encodeCommand({ type: 'tombstone', context: 'c' }), 'essential');
+    await second.router.propose(GROUP, encodeCommand({ type: 'tombstone', context: 'c' }, 1), 'essential');
   });
 
   it('a leader takes no command in a format that the table does not have yet; the proposer asks again', async () => {

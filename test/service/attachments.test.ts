@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
-import { COMMAND_FORMAT, decodeCommand, DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, windowNow, type Command, type CommandOf, type Reply, type Rows } from '../../src/contexts/index.ts';
-import { unpackCommand, type MadeCommand } from '../../src/ingest/index.ts';
+import { DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, windowNow, type Command, type CommandOf, type Reply, type Rows } from '../../src/contexts/index.ts';
+import type { MadeCommand } from '../../src/ingest/index.ts';
 import { ArchivePages } from '../../archiver/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Attachments } from '../../src/service/attachments.ts';
@@ -20,11 +20,10 @@ class Store {
   readonly proposed: string[] = [];
   /** Throws to simulate a node that fails. */
   before: (command: Command) => void = () => {};
-  readonly attachments = new Attachments({ propose: (id, command) => this.propose(id, command), read: (id, verb) => this.read(id, verb) });
-  readonly forkAccess = { reads: this, attachments: this.attachments, propose: (id: string, command: Uint8Array) => this.propose(id, command), format: COMMAND_FORMAT };
+  readonly attachments = new Attachments({ propose: (command) => this.propose(command), read: (id, verb) => this.read(id, verb) });
+  readonly forkAccess = { reads: this, attachments: this.attachments, propose: (command: Command) => this.propose(command) };
 
-  async propose(_id: string, bytes: Uint8Array): Promise<Reply> {
-    const command = decodeCommand(unpackCommand(bytes) ?? assert.fail()) ?? assert.fail();
+  async propose(command: Command): Promise<Reply> {
     this.before(command);
     this.proposed.push(command.type);
     return this.rows.run(command).reply;
@@ -39,7 +38,7 @@ const photo = (fill: number, bytes = 1000): MadeCommand['attachments'][number] =
   const content = new Uint8Array(bytes).fill(fill);
   return { sha: hash('sha256', content), content };
 };
-const write = (file: MadeCommand['attachments'][number], fields: Partial<CommandOf<'append'>> = {}): MadeCommand => ({ command: encodeCommand({ ...append([user()]), ...fields }), roles: [], many: false, attachments: [file] });
+const write = (file: MadeCommand['attachments'][number], fields: Partial<CommandOf<'append'>> = {}): MadeCommand => ({ command: encodeCommand({ ...append([user()]), ...fields }, 1), roles: [], many: false, attachments: [file] });
 
 const showing = ({ sha }: { sha: string }): Command => append([message('user', [{ type: 'image', image: `AQEB\u0001${sha}` }])]);
 

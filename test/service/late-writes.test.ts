@@ -102,7 +102,7 @@ test('a repeated fork brings no erased file back, and a refused one enters no lo
     PUT /contexts/taken {} => 201`,
   );
   const propose = (command: Command) =>
-    node.router.propose(groupOf('copy'), encodeCommand(command), 'normal');
+    node.router.propose(groupOf('copy'), encodeCommand(command, 1), 'normal');
   await eraseMessages({ storage: node.storage, group: groupOf('copy'), context: 'copy', propose });
   const entries = ['copy', 'taken'].map(entriesOf);
   await play(

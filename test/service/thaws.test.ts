@@ -26,7 +26,8 @@ function open(replies: unknown[], part: object = PAGE) {
     read.push(from);
     return part;
   };
-  const thaws = new Thaws({ archive: { image }, router: { propose }, timeoutMs: 1 } as never);
+  const router = { propose, hasFormat: () => true };
+  const thaws = new Thaws({ archive: { image }, router, timeoutMs: 1 } as never);
   const thaw = (ms = 60_000, urgency: 'normal' | 'essential' = 'normal') =>
     thaws.thaw('c', { image: 4, pagesBack: 1 } as never, {
       urgency,

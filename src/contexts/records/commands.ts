@@ -320,7 +320,7 @@ const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 
 /** The formats of commands that this version writes and reads. */
 export const COMMAND_FORMAT = 9;
-const COMMAND_FORMAT_MIN = 1;
+export const COMMAND_FORMAT_MIN = 1;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;
 const STAMP_AT = 2;
@@ -349,7 +349,7 @@ export function typeCodeOf(bytes: Uint8Array): number {
 }
 
 /** Encodes a command with stamp 0. `format`: the highest that all members of the cluster read. */
-export function encodeCommand(command: Command, format: number = COMMAND_FORMAT_MIN): Uint8Array {
+export function encodeCommand(command: Command, format: number): Uint8Array {
   const writer = new Writer(sizeHint(command));
   const index = TYPES.indexOf(command.type);
   writer.byte(Math.min(format, COMMAND_FORMAT));

@@ -1,13 +1,11 @@
-/** Encodes and proposes the two commands of a model call (src/contexts/commands/calls.ts). */
+/** Builds and proposes the two commands of a model call (src/contexts/commands/calls.ts). */
 import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import {
   CALL_FORMAT,
-  encodeCommand,
   removalOf,
-  FACTS_FORMAT,
   type Command,
   type CommandOf,
   type Origin,
@@ -18,7 +16,6 @@ import {
 import {
   assertStorable,
   mergeSettings,
-  packCommand,
   type CommandRequest,
   type Ingest,
   type MadeCommand,
@@ -47,7 +44,7 @@ export interface AtomicCallsOptions {
   readonly draftBytesMax: number;
   readonly metrics: Pick<Metrics, 'messageAppended'>;
   readonly attachments: Pick<Attachments, 'store' | 'findStored'>;
-  readonly propose: (id: string, command: Uint8Array, client: ClientName) => Promise<Reply>;
+  readonly propose: (command: Command, client: ClientName) => Promise<Reply>;
   readonly ingest: Pick<Ingest, 'unencoded'>;
   /** Undefined while the cluster keeps no authors. */
   readonly originOf: (from: Requester | undefined) => Promise<Origin | undefined>;
@@ -81,7 +78,7 @@ export class AtomicCalls {
 
   /** Resolves to whether somebody has asked the call to stop. */
   async write({ context, call, client }: CallName, chunks: ChunkWrite): Promise<boolean> {
-    const reply = await this.#propose(
+    const reply = await this.#options.propose(
       { type: 'draft_add', context, draft: call, ...chunks },
       client,
     );
@@ -232,6 +229,7 @@ export class AtomicCalls {
   ): Promise<Step<Type>> {
     const { ingest, attachments } = this.#options;
     const findLinked = (shas: readonly string[]) => attachments.findStored(context, shas);
+    // This format only carries the step back from a worker.
     const request = { context, model, idempotencyKey: null, format: CALL_FORMAT, findLinked };
     const origin = await this.#options.originOf(from);
     const made = await ingest.unencoded(body, { ...request, ...target, origin }, client);
@@ -245,16 +243,19 @@ export class AtomicCalls {
     client: ClientName,
   ): Promise<Reply> {
     const { context } = command;
-    let reply = await this.#propose(command, client);
+    let reply = await this.#options.propose(command, client);
     if (!reply.ok && reply.code === 'attachment_missing') {
       if (command.type === 'call_begin' && command.create !== null) {
         const put = { settings: command.create, ifConfigRevision: 0, mustExist: false };
-        await this.#propose({ type: 'put', context, ...put, origin: command.origin }, client);
+        await this.#options.propose(
+          { type: 'put', context, ...put, origin: command.origin },
+          client,
+        );
       }
       const judged = { incarnation: reply.incarnation, erasedVersion: reply.erasedVersion };
       for (const { attachments } of steps)
         await this.#options.attachments.store(context, { attachments }, judged);
-      reply = await this.#propose(command, client);
+      reply = await this.#options.propose(command, client);
     }
     if (reply.ok) for (const step of steps) this.#count(step);
     return reply;
@@ -265,15 +266,6 @@ export class AtomicCalls {
     for (const [i, { tokens }] of command.messages.entries()) {
       this.#options.metrics.messageAppended(roles[i] ?? '', 'batch', tokens);
     }
-  }
-
-  #propose(command: Command, client: ClientName): Promise<Reply> {
-    const format = command.type === 'call_begin' ? FACTS_FORMAT : CALL_FORMAT;
-    return this.#options.propose(
-      command.context,
-      packCommand(encodeCommand(command, format)),
-      client,
-    );
   }
 }
 

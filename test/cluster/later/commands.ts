@@ -6,7 +6,7 @@ export * from '../../../src/contexts/records/commands.ts';
 export const COMMAND_FORMAT = PRESENT_FORMAT + 1;
 const FIELD = Buffer.from('field of the next format');
 
-export function encodeCommand(command: Command, format = 1): Uint8Array {
+export function encodeCommand(command: Command, format: number): Uint8Array {
   const bytes = encodePresent(command, format);
   if (format < COMMAND_FORMAT) return bytes;
   const extended = Buffer.concat([bytes, FIELD]);
