@@ -3,7 +3,8 @@
  * repeats earlier answers, which the store has indexed (fingerprints.ts). The first rule that
  * applies decides:
  *
- *   1. A conversation ends with exactly the request's history: append to it.
+ *   1. A conversation ends with exactly the request's history, up to its newest known answer:
+ *      append to it.
  *   2. The request's answers point to a single conversation (match-conversation.ts): append to
  *      it, rewind it by one exchange, or fork it (plan/rewind-or-fork.ts).
  *   3. Otherwise store the whole request in a new conversation.
@@ -44,6 +45,7 @@ import {
   answerSameQuestion,
   exactMatches,
   longestHistoryMatches,
+  newestKnown,
   newestRecorded,
   uniqueMatch,
   type Anchor,
@@ -139,8 +141,10 @@ export class AppSearch {
     const hits = await this.#lookUp(keys, 'linearizable');
     this.#hits = hits;
     const match = await this.#confirmedMatch(hits);
+    // The answers during an outage were not stored.
+    const last = newestKnown(answers, hits) ?? newest;
     yield* this.#appendTo(
-      exactMatches(newest, hits).filter(({ context }) => context !== match?.context),
+      exactMatches(last, hits).filter(({ context }) => context !== match?.context),
     );
     if (match !== null) yield* this.#continueIn(match);
     else if (hits.length === 0) await this.#claimAnonymous();

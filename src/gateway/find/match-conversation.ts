@@ -7,7 +7,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import type { MarkHit } from '../../service/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import type { LogEnd } from '../plan/log-changes.ts';
-import { detachedKeyOf, type SentAnswer } from './fingerprints.ts';
+import { detachedKeyOf, indexKeysOf, type SentAnswer } from './fingerprints.ts';
 
 const EXACT_MATCHES_MAX = 4;
 /** A shorter question may occur inside another one by chance. */
@@ -89,6 +89,13 @@ export function longestHistoryMatches(
     answer.beforeAnswer,
   ]);
   return firstHits(keys, hits).map(({ context }) => context);
+}
+
+/** The request's newest answer that the store knows by any fingerprint. */
+export function newestKnown(answers: readonly SentAnswer[], hits: readonly MarkHit[]) {
+  return answers.find(
+    (answer) => firstHits([...indexKeysOf(answer), detachedKeyOf(answer)], hits).length > 0,
+  );
 }
 
 /** The request's newest answer that the store has recorded with the same history. */

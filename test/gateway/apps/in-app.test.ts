@@ -89,6 +89,12 @@ test('the same key of two users begins two conversations', async () => {
   ]);
 });
 
+test('a short chat goes on in its conversation after answers that were not stored', async () => {
+  const stored = await ask('outage', [user('Hi')], 'Hello');
+  const next = await ask('outage', [...stored, user('Q2'), assistant('A2'), user('Q3')], 'A3');
+  assert.deepEqual(await textsIn('outage'), [textsOf(next)]);
+});
+
 test('a program that sends only its last answer keeps its conversation', async () => {
   const history = await chat('last', 2);
   await ask('last', [...history.slice(-1), user('Q3')], 'A3');
@@ -236,4 +242,13 @@ test('a request with a shorter system prompt replaces all of the stored one', as
     const last = await ask(app, [system('T'), ...history, user('Q3')], 'A3');
     assert.deepEqual(await textsIn(app), [textsOf(last)]);
   }
+});
+
+test("a call has the cluster's format, so the feed finds its change after a restart", async () => {
+  const { end } = await hold('feed', [user('Q')]);
+  const [{ id } = assert.fail()] = await contextsOf('feed');
+  const changeIndex = () => node.machine.rowsOf(id).header(id)?.changeIndex ?? 0;
+  const asked = changeIndex();
+  await end('A');
+  assert.ok(asked > 0 && changeIndex() > asked);
 });
