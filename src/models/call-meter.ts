@@ -116,11 +116,11 @@ export class CallMeter {
     if (isMeasured(report)) this.#nanos = nanos ?? 0;
   }
 
-  /** The record of a call of which nothing more becomes known. */
+  /** The record of a call of which nothing more becomes known. An outage may store it days later. */
   async unmeasured(): Promise<Usage> {
     const { model, isAside } = this.#call;
     const read = await this.#parts.upstream.reader;
-    const fields = { id: this.id, model };
+    const fields = { id: this.id, model, at: new Date().toISOString() };
     return read(isAside ? fields : { ...fields, version: 0 }, isAside);
   }
 

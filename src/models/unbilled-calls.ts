@@ -142,7 +142,7 @@ export class UnbilledCalls {
     const { store, logger } = this.#options;
     try {
       if ('tenant' in place) await store.addToLedger(place.tenant, entry, place.app);
-      else await (await store.atomicCalls()).end({ ...NO_ANSWER, ...place, report: entry.report });
+      else await (await store.atomicCalls()).end({ ...NO_ANSWER, ...place, report: dated(entry) });
     } catch (error) {
       if (isStoreFailure(error)) return error;
       // The call has never begun, or a purge has recorded it.
@@ -174,6 +174,11 @@ const NO_ANSWER = {
   key: null,
   takeBack: null,
 };
+
+/** The report with the time of its call, which a context would otherwise take from its arrival. */
+function dated({ report, atMs }: Pick<UnbilledCall, 'report' | 'atMs'>): Usage {
+  return report.details ? { ...report, details: { ...report.details, atMs } } : report;
+}
 
 function recordOf(report: Usage, place: UnbilledCall['place']): UnbilledCall {
   return { report, place, atMs: Date.now(), tag: randomInt(TAG_MAX) };

@@ -209,6 +209,12 @@ test("a record has the answer's model and tier, and the metrics have the request
   );
 });
 
+test('a call that may be recorded as lost has the time of its beginning', async (t) => {
+  const { meter } = await prepareCall(t);
+  const before = Date.now();
+  assert.ok(((await meter.unmeasured()).details?.atMs ?? 0) >= before);
+});
+
 test('times count from the start of the request, and to its first output', async (t) => {
   const { meter } = await prepareCall(t);
   let now = 1000;

@@ -6,8 +6,10 @@ import { test } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
 import type { Usage } from '../../../src/contexts/index.ts';
 import { UnbilledCalls } from '../../../src/models/unbilled-calls.ts';
+import type { AtomicCalls, Ending } from '../../../src/service/index.ts';
 import { newDirectory } from '../../storage/stores.ts';
 import { until } from '../../support/processes.ts';
+import { madeCall } from './made-call.ts';
 
 test('records outlast a restart and a torn line, and one that fails holds up no other', async () => {
   const file = join(newDirectory(), 'unbilled.jsonl');
@@ -34,4 +36,16 @@ test('records outlast a restart and a torn line, and one that fails holds up no 
   await queueWithout('none').open();
   await until('the file is gone', () => !existsSync(file));
   assert.deepEqual(billed, ['up', ...tenants]);
+});
+
+test("a context's record has the time of its call, however late it is written", async () => {
+  const file = join(newDirectory(), 'unbilled.jsonl');
+  const atMs = Date.parse('2026-01-05T23:59:00Z');
+  const place = { context: 'c', call: 'a' };
+  await appendFile(file, JSON.stringify({ report: madeCall({ id: 'a' }), atMs, tag: 1, place }));
+  const { promise: ended, resolve: end } = Promise.withResolvers<Ending>();
+  const atomicCalls = async () => ({ end }) as unknown as AtomicCalls;
+  const store = { addToLedger: assert.fail as never, atomicCalls };
+  await new UnbilledCalls({ store, logger: console, file }).open();
+  assert.equal((await ended).report?.details?.atMs, atMs);
 });
