@@ -15,7 +15,7 @@ import { isStream, relayAnswer, relayBytes, relayStream } from './relay/relay.ts
 /** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
 export const RECORD_WAIT_MS = 1000;
 /** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
-const RECORDED = ['model', 'service_tier', 'usage', 'error'];
+const RECORDED = ['model', 'service_tier', 'usage', 'error', 'output', 'tools', 'tool_usage'];
 const BEGINNING_BYTES = 4096;
 /** Calls without a protocol that are paid by the tokens of their text. */
 const TEXT_PATHS = ['/embeddings', '/completions'];

@@ -9,7 +9,7 @@ import {
   type CallResult,
   type Usage,
 } from '../contexts/index.ts';
-import { readCharge } from '../prices/index.ts';
+import { readCharge, usageOfResponse } from '../prices/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { answerTokens } from './rough-tokens.ts';
 import type { Upstream, UpstreamAnswer, UpstreamError } from './upstream.ts';
@@ -145,10 +145,7 @@ export class CallMeter {
     const read = await this.#parts.upstream.reader;
     let report: Usage;
     try {
-      report = withResult(
-        read({ ...fields, usage: isObject(usage) ? usage : null }, isAside),
-        result,
-      );
+      report = withResult(read({ ...fields, usage: usageOfResponse(response) }, isAside), result);
     } catch {
       // A usage that cannot be read leaves the call unmeasured.
       report = withResult(read(fields, isAside), result);

@@ -1,4 +1,5 @@
 /** Prices of model calls: reads a provider's usage, and turns it into dollars and sums. */
+export { usageOfResponse } from './extras.ts';
 export { readCharge } from './upstream-charge.ts';
 export { priceTableVersion } from './price-table-version.ts';
 export { loadPricePackage, type PricedCall, Prices } from './prices.ts';
@@ -17,6 +18,7 @@ export {
   addEstimate,
   addTo,
   estimateOf,
+  estimateOfUnpriced,
   lacksPrice,
   noCalls,
   restOf,

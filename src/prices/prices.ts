@@ -16,6 +16,7 @@ import {
   type Pass,
   type Usage,
 } from '../contexts/index.ts';
+import { extrasIn, HAS_EXTRAS, TIER, UNLISTED } from './extras.ts';
 import { providerId, type PricePackage, type Units } from './read-usage.ts';
 
 const MODELS_MAX = 10_000;
@@ -27,6 +28,12 @@ const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
 /** Servers that run on the user's own machines. The maker's price does not apply. */
 const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
 const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
+/** By extra, the table's models that charge it as ordinary tokens, and so list no rate for it. */
+const AT_TOKEN_RATE: Readonly<Record<string, RegExp>> = {
+  input_audio_tokens: /^gemini-(?!2\.5-flash-preview)/,
+  output_audio_tokens: /-tts$/,
+  output_image_tokens: /^gpt-image-/,
+};
 
 interface Period {
   readonly covers: (ms: number) => boolean;
@@ -35,10 +42,18 @@ interface Period {
 
 /** In each list, the first period that covers a time applies. */
 interface PriceList {
+  /** Of the model in the table, or ''. */
+  readonly id: string;
   readonly own: readonly Period[];
   readonly listed: readonly Period[];
   /** Rates of the tier, which replace those of `listed`. */
   readonly ofTier: readonly Period[];
+}
+
+interface Tariff {
+  readonly rates: Rates;
+  /** Whether the rates include the price of an extra. The operator's include all. */
+  readonly covers: (extra: string) => boolean;
 }
 
 /** Texts are '' where the report does not say. */
@@ -75,16 +90,6 @@ export class Prices {
     return () => (prices ??= Prices.load(own));
   }
 
-  /** null if the product had no known price at that time. */
-  ratesOf(product: Product, ms: number): Rates | null {
-    const key = `${product.provider}\n${product.tier}\n${product.model}`;
-    let list = this.#lists.get(key);
-    if (list === undefined) this.#lists.keep(key, (list = this.#find(product)));
-    const ratesIn = (periods: readonly Period[]) => periods.find(({ covers }) => covers(ms))?.rates;
-    const [own, listed, ofTier] = [ratesIn(list.own), ratesIn(list.listed), ratesIn(list.ofTier)];
-    return own ?? (ofTier === undefined ? listed : { ...listed, ...ofTier }) ?? null;
-  }
-
   /** The cost of one call, as the API and the archive show it; null if it is unknown. */
   usdOf(model: string, call: PricedCall): number | null {
     if (isRefused(call.usage)) return 0;
@@ -93,29 +98,66 @@ export class Prices {
   }
 
   /** Billionths of a dollar for `count` such calls; null if the price is unknown. */
-  nanosOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count = 1): number | null {
-    const charged = chargeOf(usage);
-    if (charged !== undefined) return charged * count;
-    const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};
-    let micros = 0;
-    for (const pass of passes.length > 0 ? passes : [null]) {
-      const rates = this.ratesOf({ model: pass?.model || model, provider, tier }, stampMs);
-      if (rates === null) return null;
-      const units = unitsOf(usage, pass, ttlSeconds);
-      micros += (pass && this.#rareMicros(rates, units)) ?? tokenMicros(rates, units);
-    }
-    return Math.round(micros * 1000 * count);
+  nanosOf(model: string, call: PricedCall, count = 1): number | null {
+    const { nanos, isWhole } = this.#costOf(model, call, count);
+    return isWhole ? nanos : null;
   }
 
-  /** Null unless one of the units has a rate that only the package knows how to apply. */
-  #rareMicros(rates: Rates, units: Units): number | null {
-    const isCounted = (rate: string): boolean =>
-      rate.endsWith('_hours') || rate.replace(/_mtok$/, '_tokens').replace(/_kcount$/, '') in units;
-    if (!Object.keys(rates).some((rate) => !TOKEN_RATE.test(rate) && isCounted(rate))) return null;
+  /** As `nanosOf`, by the rates that are known. A daily limit counts it for an unpriced call. */
+  knownNanosOf(model: string, call: PricedCall, count = 1): number {
+    return this.#costOf(model, call, count).nanos;
+  }
+
+  #costOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count: number) {
+    const charged = chargeOf(usage);
+    if (charged !== undefined) return { nanos: charged * count, isWhole: true };
+    const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};
+    let [micros, isWhole] = [0, true];
+    for (const pass of passes.length > 0 ? passes : [null]) {
+      const tariff = this.#tariffOf({ model: pass?.model || model, provider, tier }, stampMs);
+      if (tariff === null) {
+        isWhole = false;
+        continue;
+      }
+      const { rates, covers } = tariff;
+      const units = unitsOf(usage, pass);
+      const counts = withLifetime(units, ttlSeconds);
+      const isRare = pass !== null && hasRareRate(rates, counts);
+      const exact = isRare ? this.#packageMicros(rates, counts) : tokenMicros(rates, counts);
+      micros += exact ?? tokenMicros(rates, counts);
+      if (HAS_EXTRAS in units) isWhole &&= exact !== null && extrasIn(units).every(covers);
+    }
+    return { nanos: Math.round(micros * 1000 * count), isWhole };
+  }
+
+  /** null if the product had no known price at that time. */
+  #tariffOf(product: Product, ms: number): Tariff | null {
+    const key = `${product.provider}\n${product.tier}\n${product.model}`;
+    let list = this.#lists.get(key);
+    if (list === undefined) this.#lists.keep(key, (list = this.#find(product)));
+    const ratesIn = (periods: readonly Period[]) => periods.find(({ covers }) => covers(ms))?.rates;
+    const [own, listed, ofTier] = [ratesIn(list.own), ratesIn(list.listed), ratesIn(list.ofTier)];
+    if (own !== undefined) return { rates: own, covers: () => true };
+    if (listed === undefined) return null;
+    const rates = ofTier === undefined ? listed : { ...listed, ...ofTier };
+    const { id } = list;
+    const covers = (extra: string): boolean => {
+      if (extra === TIER) return ofTier !== undefined;
+      return (
+        Object.keys(rates).map(unitOf).includes(extra) || AT_TOKEN_RATE[extra]?.test(id) === true
+      );
+    };
+    return { rates, covers };
+  }
+
+  /** Null if the package cannot apply the rates. */
+  #packageMicros(rates: Rates, units: Units): number | null {
+    // It warns of units that it does not know.
+    const { [HAS_EXTRAS]: _, [TIER]: __, [UNLISTED]: ___, ...counts } = units;
     const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];
     const provider = { id: '', name: '', api_pattern: '', models };
     try {
-      return (this.#package.calcPrice(units, 'm', { provider })?.total_price ?? 0) * 1e6;
+      return (this.#package.calcPrice(counts, 'm', { provider })?.total_price ?? 0) * 1e6;
     } catch {
       // The counts contradict each other, or do not say how much of the audio was cached.
       return null;
@@ -135,7 +177,8 @@ export class Prices {
       .map(({ sinceMs, rates }) => ({ covers: (ms: number) => ms >= sinceMs, rates }));
     const isOfTier = ({ when }: PriceVariant) => Object.values(when).every((is) => is === tier);
     const variants = isOwnModel ? (listed?.price_variants?.filter(isOfTier) ?? []) : [];
-    return { own, listed: listed ? periodsOf(listed) : [], ofTier: variants.map(periodOf) };
+    const periods = listed ? periodsOf(listed) : [];
+    return { id: listed?.id ?? '', own, listed: periods, ofTier: variants.map(periodOf) };
   }
 
   /**
@@ -168,7 +211,9 @@ export class Prices {
     const found =
       (prefix === undefined ? null : this.#entry(rest, prefix)) ??
       (isBedrock ? this.#entry(name, 'aws') : null) ??
-      this.#entry(name.replace(/^models\//, ''));
+      this.#entry(name.replace(/^models\//, '')) ??
+      // The package does not know these by their name alone.
+      (name.startsWith('text-embedding-') ? this.#entry(name, 'openai') : null);
     return found?.model.id.endsWith(TAG.exec(name)?.[0] ?? '') ? found : null;
   }
 
@@ -179,6 +224,20 @@ export class Prices {
       provider === undefined ? {} : { providerId: provider },
     );
   }
+}
+
+/** Whether one of the units has a rate that only the package knows how to apply. */
+function hasRareRate(rates: Rates, units: Units): boolean {
+  const isCounted = (rate: string): boolean => rate.endsWith('_hours') || unitOf(rate) in units;
+  return Object.keys(rates).some((rate) => !TOKEN_RATE.test(rate) && isCounted(rate));
+}
+
+function unitOf(rate: string): string {
+  return rate
+    .replace(/_mtok$/, '_tokens')
+    .replace(/_kcount$/, '')
+    .replace(/_kpages$/, '_pages')
+    .replace(/_hours$/, '_seconds');
 }
 
 function tokenMicros(rates: Rates, units: Units): number {
@@ -229,7 +288,7 @@ function coverOf(constraint: ConditionalPrice['constraint']): Period['covers'] {
 }
 
 /** Counts by the names of their rates. `pass` null: the call has only its own counts. */
-function unitsOf(usage: Usage, pass: Pass | null, ttlSeconds: number): Record<string, number> {
+function unitsOf(usage: Usage, pass: Pass | null): Units {
   const units: Record<string, number> = {};
   if (pass === null) {
     units['input_tokens'] = usage.inputTokens;
@@ -237,8 +296,11 @@ function unitsOf(usage: Usage, pass: Pass | null, ttlSeconds: number): Record<st
     units['cache_read_tokens'] = usage.cachedTokens;
     units['cache_write_tokens'] = usage.details?.cacheWriteTokens ?? 0;
   } else for (const { name, count } of pass.units) units[name] = count;
-  // If the report does not tell the lifetime of its cache writes, the context's applies.
-  if (ttlSeconds >= HOUR_SECONDS)
-    units['cache_write_1h_tokens'] ??= units['cache_write_tokens'] ?? 0;
   return units;
+}
+
+/** If the report does not tell the lifetime of its cache writes, the context's applies. */
+function withLifetime(units: Units, ttlSeconds: number): Units {
+  if (ttlSeconds < HOUR_SECONDS) return units;
+  return { cache_write_1h_tokens: units['cache_write_tokens'] ?? 0, ...units };
 }

@@ -23,6 +23,7 @@ export interface ReadPass {
 const COMMON_APIS = [
   ['openai', 'chat'],
   ['openai', 'responses'],
+  ['openai', 'realtime'],
   ['anthropic', 'default'],
   ['google', 'default'],
   ['aws', 'default'],
@@ -66,7 +67,7 @@ const OTHER_SHAPES: readonly Readonly<Record<string, string>>[] = [
       cache_audio_read input_image output_image output_reasoning`
       .split(/\s+/)
       .map((name) => `${name}_tokens`)
-      .concat('web_searches', 'audio_seconds')
+      .concat('web_searches', 'storage_searches', 'audio_seconds')
       .map((name) => [name, name]),
   ),
   // Codex, DeepSeek, and servers that put the cached tokens beside OpenAI's counts.
@@ -96,6 +97,23 @@ const OTHER_EXTRACTORS = OTHER_SHAPES.map((shape): Extractor => {
   );
   return { api_flavor: 'default', model_path: 'model', root: 'usage', mappings };
 });
+
+const INPUT_DETAILS = ['prompt_tokens_details', 'input_tokens_details', 'input_token_details'];
+const OUTPUT_DETAILS = [
+  'completion_tokens_details',
+  'output_tokens_details',
+  'output_token_details',
+];
+/** Counts that may stand in any shape: their unit, the members that may hold them, and their name. */
+const DETAILS: readonly (readonly [string, readonly string[], string])[] = [
+  ...['audio', 'image', 'video'].flatMap((kind) => [
+    [`input_${kind}_tokens`, INPUT_DETAILS, `${kind}_tokens`] as const,
+    [`output_${kind}_tokens`, OUTPUT_DETAILS, `${kind}_tokens`] as const,
+  ]),
+  ['output_image_tokens', OUTPUT_DETAILS, 'image'],
+  ['web_searches', ['server_tool_use'], 'web_search_requests'],
+  ['storage_searches', ['server_tool_use'], 'file_search_requests'],
+];
 
 /** Passes that Anthropic lists in `iterations` and leaves out of its other counts. */
 const SIDE_PASSES: readonly unknown[] = ['compaction', 'advisor_message'];
@@ -132,14 +150,14 @@ export function readUsage(
     .filter(({ type }) => SIDE_PASSES.includes(type));
   const passes = [usage, ...side].map((pass, i) => ({
     model: i > 0 && typeof pass['model'] === 'string' ? pass['model'] : '',
-    units: unitsOf(prices, provider, pass),
+    units: withDetails(unitsOf(prices, provider, pass), pass),
   }));
   // A `raw` in a shape of its own may be read only in part.
   const isLacking = (name: string) => !inner?.[0]?.units[name] && passes[0]?.units[name];
   if (inner?.[0] && !['input_tokens', 'cache_read_tokens'].some(isLacking)) return inner;
   if (passes.some(({ units }) => sizeOf(units) > 0)) return passes;
   // The Agents SDK counts its requests, also one that told no usage.
-  return hasCount({ ...usage, requests: 0 }) ? null : [];
+  return hasCount({ ...usage, requests: 0, hosted_tool_requests: 0 }) ? null : [];
 }
 
 /** From a stream of Anthropic, LangChain keeps the provider's object without its two main counts. */
@@ -175,6 +193,19 @@ function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Uni
   const least = thinking > output ? input + output + thinking : 0;
   const total = Math.max(least, Number(usage.total_tokens ?? usage.totalTokens) || 0);
   return input > 0 && total > input + output ? { ...best, output_tokens: total - input } : best;
+}
+
+/** Adds the counts that the chosen extractor does not know. */
+function withDetails(units: Units, usage: JsonObject): Units {
+  if (sizeOf(units) === 0) return units;
+  const all = { ...units };
+  for (const [unit, members, name] of DETAILS) {
+    for (const details of members.map((member) => usage[member]).filter(isObject)) {
+      const count = details[name];
+      if (typeof count === 'number' && count > 0) all[unit] ||= count;
+    }
+  }
+  return all;
 }
 
 /**

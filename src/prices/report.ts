@@ -4,6 +4,7 @@ import { isObject, type JsonObject } from '../base/json.ts';
 import { parseTime } from '../base/time.ts';
 import { closed, invalid, shorten, type ValueOf } from '../base/validation.ts';
 import { USAGE_TOKENS_MAX, type Pass, type Usage } from '../contexts/index.ts';
+import { extrasOfCall, withExtras } from './extras.ts';
 import { loadPricePackage } from './prices.ts';
 import { providerId, readUsage, type PricePackage, type ReadPass } from './read-usage.ts';
 
@@ -128,13 +129,18 @@ function reportOf(
     refused,
     ...timeOfCall(at),
   };
+  const tier = nameIn(fields.service_tier || rawOf(fields)['service_tier']);
+  const call = { usage: fields.usage ?? {}, model: details.model, tier };
+  const extras = extrasOfCall(call, passes[0]?.units ?? {});
   const billing = {
     id: storedId(fields.id ?? '', inputTokens),
     provider,
-    tier: nameIn(fields.service_tier || rawOf(fields)['service_tier']),
+    tier,
     isNewest: version === undefined,
     isAside,
-    passes: storedPasses(passes),
+    passes: storedPasses(
+      passes.map((pass) => ({ ...pass, units: withExtras(pass.units, extras) })),
+    ),
   };
   const usage = {
     version: version ?? 0,

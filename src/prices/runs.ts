@@ -11,7 +11,14 @@ import {
 } from '../contexts/index.ts';
 import type { TimeRange } from '../queries/index.ts';
 import type { Prices } from './prices.ts';
-import { addEstimate, estimateOf, noCalls, type Sum } from './sums.ts';
+import {
+  addEstimate,
+  estimateOf,
+  estimateOfUnpriced,
+  noCalls,
+  type Estimate,
+  type Sum,
+} from './sums.ts';
 
 /** Read in the turn of the header: a late report moves the newest calls, and cooling packs fewer. */
 const CALLS_AT_ONCE = 1000;
@@ -68,12 +75,10 @@ export class Runs {
     const failed = Number(status === 'failed' || status === 'lost');
     if (isRefused(usage)) return this.add({ ...emptyRun(model, stampMs), failed });
     const nanos = isMeasured(usage) ? prices.nanosOf(model, call) : 0;
-    const counted = asCounted(usage);
-    const estimate = counted && {
-      ...estimateOf(prices.nanosOf(model, { ...call, usage: counted })),
-      // A program that times out leaves only the prompt to count.
-      calls: Number(counted.outputTokens > 0),
-    };
+    const estimate =
+      nanos === null
+        ? estimateOfUnpriced(prices.knownNanosOf(model, call))
+        : estimateOfCounted(call, model, prices);
     this.add({
       model,
       oldestMs: stampMs,
@@ -90,6 +95,14 @@ export class Runs {
       ...(estimate && { estimate }),
     });
   }
+}
+
+function estimateOfCounted(call: ModelCall, model: string, prices: Prices): Estimate | undefined {
+  const counted = asCounted(call.usage);
+  if (counted === undefined) return undefined;
+  // A program that times out leaves only the prompt to count.
+  const calls = Number(counted.outputTokens > 0);
+  return { ...estimateOf(prices.nanosOf(model, { ...call, usage: counted })), calls };
 }
 
 function emptyRun(model: string, atMs: number): Run {

@@ -17,9 +17,12 @@ const AMOUNTS = [
   'unmeasured',
 ] as const;
 
-/** Unmeasured calls whose tokens the store has counted. Daily limits read it; no bill shows it. */
+/**
+ * Unmeasured calls whose tokens the store has counted, and the known part of unpriced calls.
+ * Daily limits read it; no bill shows it.
+ */
 export interface Estimate {
-  /** Without those whose answer was not seen. */
+  /** Unmeasured calls, without those whose answer was not seen. */
   readonly calls: number;
   readonly nanos: number;
   /** Calls without a price. */
@@ -164,6 +167,10 @@ export function addTo(sum: Sum, more: Sum): void {
 /** `nanos` null: the model has no price. */
 export function estimateOf(nanos: number | null, calls = 1): Estimate {
   return { calls, nanos: nanos ?? 0, unpriced: nanos === null ? calls : 0 };
+}
+
+export function estimateOfUnpriced(knownNanos: number): Estimate | undefined {
+  return knownNanos === 0 ? undefined : estimateOf(knownNanos, 0);
 }
 
 /** `sign` -1 takes the calls out again. */

@@ -18,7 +18,7 @@ function setUp() {
     },
     spentHere: async () => facts.here * USD,
     spentUnbilled: async () => facts.unbilled * USD,
-    nanosOf: async ({ inputTokens }: Usage) => inputTokens * USD,
+    costOf: async ({ inputTokens }: Usage) => ({ nanos: inputTokens * USD, isPriced: true }),
   };
   const spend = new DailySpend({
     bill,

@@ -168,17 +168,24 @@ test('each shape gives the same counts, whichever provider is named', async () =
 
 test('a report of each model at each provider and tier costs what the package says', async () => {
   const counts = { input_tokens: 1e6, output_tokens: 1e6, cache_write_tokens: 2e5 };
-  const report = { ...counts, cached_tokens: 1e5, cache_write_1h_tokens: 5e4 };
-  const units = { ...counts, cache_read_tokens: 1e5, cache_write_1h_tokens: 5e4 };
+  const report = { ...counts, cached_tokens: 1e5 };
+  const units = { ...counts, cache_read_tokens: 1e5 };
+  const hour = { cache_write_1h_tokens: 5e4 };
+  const hourly = { ...report, ...hour };
   let compared = 0;
   for (const { id: provider, models } of (await waitForUpdate()) ?? []) {
     for (const { id: model, price_variants: variants = [] } of models) {
       for (const priceContext of [{}, ...variants.map(({ when }) => when)]) {
-        const expected = calcPrice(units, model, { providerId: provider, timestamp, priceContext });
+        const options = { providerId: provider, timestamp, priceContext };
+        const expected = calcPrice(units, model, options);
         const [service_tier = null] = Object.values(priceContext);
         const usd = await usdOf({ ...report, provider, model, service_tier });
-        if (expected === null) continue;
+        // The table lacks the fee of OpenAI's search models.
+        if (expected === null || /-search-(preview|api)/.test(model)) continue;
         assertUsd(usd, expected.total_price, `${provider} ${model} ${service_tier}`);
+        const ofHour = await usdOf({ ...hourly, provider, model, service_tier });
+        if (expected.model_price['cache_write_1h_mtok'] === undefined) assert.equal(ofHour, null);
+        else assertUsd(ofHour, listed({ ...units, ...hour }, model, options), model);
         compared++;
       }
     }

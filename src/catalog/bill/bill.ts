@@ -213,17 +213,20 @@ export class Bill {
     let nanos = 0;
     for (const { report, atMs } of own) {
       while (calls.slices.isOver) await calls.slices.next();
-      nanos += (await this.nanosOf(report, atMs)) ?? 0;
+      nanos += (await this.costOf(report, atMs)).nanos;
     }
     return nanos;
   }
 
-  /** The amount that one record adds to `spent`. Null if its model has no price. */
-  async nanosOf(report: Usage, stampMs: number): Promise<number | null> {
+  /** The amount that one record adds to `spent`. Without a price, it is only the known part. */
+  async costOf(report: Usage, stampMs: number): Promise<{ nanos: number; isPriced: boolean }> {
     const usage = isMeasured(report) ? report : asCounted(report);
-    if (usage === undefined) return 0;
+    if (usage === undefined) return { nanos: 0, isPriced: true };
     const prices = await this.#loadPrices();
-    return prices.nanosOf(usage.details?.model ?? '', { usage, stampMs, ttlSeconds: 0 });
+    const model = usage.details?.model ?? '';
+    const call = { usage, stampMs, ttlSeconds: 0 };
+    const nanos = prices.nanosOf(model, call);
+    return { nanos: nanos ?? prices.knownNanosOf(model, call), isPriced: nanos !== null };
   }
 
   /** `peerTimeouts`: the request timeouts that other nodes may take. */

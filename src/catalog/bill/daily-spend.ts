@@ -35,9 +35,9 @@ const APPS_MAX = 50_000;
 const QUEUE = { what: 'readings of daily limits', running: 4, runningPerClient: 4 };
 
 interface Options {
-  readonly bill: Pick<Bill, 'catchUp' | 'spent' | 'spentHere' | 'spentUnbilled' | 'nanosOf'>;
+  readonly bill: Pick<Bill, 'catchUp' | 'spent' | 'spentHere' | 'spentUnbilled' | 'costOf'>;
   readonly hasLimit: (app: string) => boolean;
-  /** Called for a call that its limit misses, because its model has no price. */
+  /** Called for a call that its limit misses in whole or in part, because it has no price. */
   readonly onUnpriced: () => void;
   readonly unbilled: () => Iterable<WaitingCall>;
   readonly logger: Pick<JobLog, 'warn'>;
@@ -91,14 +91,15 @@ export class DailySpend {
   /** Counts a call whose record is not written yet. Resolves to its cost; null without a price. */
   async add({ tenant, app }: Omit<AppDay, 'day'>, report: Usage): Promise<number | null> {
     const { bill, hasLimit, onUnpriced, now } = this.#options;
-    const nanos = await bill.nanosOf(report, now());
-    if (!hasLimit(app)) return nanos;
-    if (nanos === null) onUnpriced();
+    const { nanos, isPriced } = await bill.costOf(report, now());
+    const cost = isPriced ? nanos : null;
+    if (!hasLimit(app)) return cost;
+    if (!isPriced) onUnpriced();
     const reading = this.#readingOf({ tenant, app, day: dayOf(now()) });
-    reading.nanos += nanos ?? 0;
-    reading.ownNanos += nanos ?? 0;
+    reading.nanos += nanos;
+    reading.ownNanos += nanos;
     reading.ownAtMs = now();
-    return nanos;
+    return cost;
   }
 
   #readingOf(of: AppDay): Reading {

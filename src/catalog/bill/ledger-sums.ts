@@ -20,6 +20,7 @@ import {
   type Prices,
   addEstimate,
   estimateOf,
+  estimateOfUnpriced,
   noCalls,
   type Sum,
 } from '../../prices/index.ts';
@@ -88,9 +89,8 @@ export class LedgerSums {
       const { model, calls } = entry;
       sum.calls += calls;
       const isSized = entry.sizeClass > 0 || hasCount(entry);
-      const nanos = isSized
-        ? (entry.chargedNanos ?? this.#prices.nanosOf(model, averageCall(day, entry), calls))
-        : 0;
+      const call = averageCall(day, entry);
+      const nanos = isSized ? (entry.chargedNanos ?? this.#prices.nanosOf(model, call, calls)) : 0;
       if (entry.sizeClass === 0) {
         sum.unmeasured = (sum.unmeasured ?? 0) + calls;
         if (isSized) addEstimate(sum, estimateOf(nanos, calls));
@@ -100,7 +100,10 @@ export class LedgerSums {
         sum.written += entry.cacheWriteTokens;
         sum.output += entry.outputTokens;
         sum.nanos += nanos ?? 0;
-        if (nanos === null) sum.unpriced += calls;
+        if (nanos === null) {
+          sum.unpriced += calls;
+          addEstimate(sum, estimateOfUnpriced(this.#prices.knownNanosOf(model, call, calls)));
+        }
       }
       if (nanos !== null) continue;
       if (model === '' || sum.unpricedModels.includes(model)) continue;

@@ -85,3 +85,25 @@ test('the ledger keeps charges apart from calls at the listed price, after a pur
   const nanos = before.nanos + 1_753_500_000;
   assert.deepEqual(await withoutContext(), { calls: before.calls + 4, nanos });
 });
+
+test('usage without a rate leaves a call unpriced, unless the upstream says what it charged', async () => {
+  const spoken = { completion_tokens_details: { audio_tokens: 90 } };
+  for (const usage of [spoken, { ...spoken, cost: 0.5 }]) {
+    charge(usage);
+    const messages = [user(JSON.stringify(usage))];
+    await client('spoken').chat.completions.create({ ...ask, messages });
+  }
+  assert.deepEqual(await usdOf('spoken'), [null, 0.5]);
+});
+
+test("a response's hosted tools are in its price, with a context and without", async () => {
+  const { body } = encode('responses', 'A', { id: '1', model: 'gpt-4o', tokens: TOKENS });
+  const tool_usage = { web_search: { num_requests: 2 } };
+  const before = await withoutContext();
+  for (const id of ['searched', null]) {
+    model.next.push((seen) => json(seen, { ...body, tool_usage }));
+    await client(id).responses.create({ model: 'gpt-4o', input: 'Q', store: id !== null });
+  }
+  assert.deepEqual(await usdOf('searched'), [0.0235]);
+  assert.equal((await withoutContext()).nanos - before.nanos, 0.0235e9);
+});
