@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { watchCalls } from '../../../sdk/src/adapters/ai-sdk/step-usage.ts';
+import { KnownAnswers } from '../../../sdk/src/adapters/langchain/model-calls.ts';
 import { Reports } from '../../../sdk/src/adapters/usage.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 
@@ -87,4 +88,26 @@ test('calls whose server repeats one id are reported apart, also in later answer
     }
   }
   assert.deepEqual([ids[0], ids[4], new Set(ids.slice(0, 4)).size], ['same', 'same', 4]);
+});
+
+test("a report counts the provider's paid tools, but not those of MCP or the application", () => {
+  const usages: unknown[] = [];
+  const hosted = { type: 'tool-call', providerExecuted: true };
+  const content = [hosted, { ...hosted, dynamic: true }, { type: 'tool-call' }];
+  const calls = watchCalls('tools', ({ usage }) => usages.push(usage), true);
+  calls.start('p', 'm', undefined);
+  calls.end({ content, usage: { totalTokens: 9 }, provider: 'p' } as never);
+
+  const additional_kwargs = { tool_outputs: [{ type: 'web_search_call' }, { type: 'mcp_call' }] };
+  const answer = {
+    type: 'ai',
+    content: '',
+    usage_metadata: { input_tokens: 9 },
+    additional_kwargs,
+  };
+  const [report] = new KnownAnswers().take(clientOf(() => undefined).context('c'), answer);
+  assert.partialDeepStrictEqual(
+    [...usages, report?.usage],
+    [{ hosted_tool_requests: 1 }, { hosted_tool_requests: 1 }],
+  );
 });

@@ -1,6 +1,7 @@
 /** Finds the model calls of an answer in the callbacks of `streamText`. */
 import type { LanguageModelCallEndEvent as CallEnd, ProviderMetadata } from 'ai';
 import { randomId } from '../../client/context.ts';
+import { hostedCallsIn, withHostedTools } from '../hosted-tools.ts';
 import { OUTPUT, providerOf, tierOf } from '../provider-packages.ts';
 import type { Report } from '../usage.ts';
 
@@ -64,7 +65,7 @@ export function watchCalls(context: string, send: (report: Report) => void, isWi
       model: event.modelId,
       // The package for Chat Completions drops the tier of the response.
       service_tier: tierOf(event.providerMetadata) ?? call.service_tier,
-      usage: usage.totalTokens ? usage : call.usage,
+      usage: usage.totalTokens ? withHostedTools(usage, hostedCallsIn(content)) : call.usage,
       calibrate: isWindow && !hasSearched && Boolean(usage.totalTokens),
     });
     [isWindow, state] = [false, 'closed'];

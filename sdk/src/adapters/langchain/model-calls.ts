@@ -1,5 +1,6 @@
 /** The model calls that LangChain's messages tell of. Needs no package of LangChain. */
 import { randomId, type Context } from '../../client/context.ts';
+import { hostedItemsIn, withHostedTools } from '../hosted-tools.ts';
 import type { Report } from '../usage.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -66,12 +67,13 @@ function reportOf(answer: Answer, id: string): Report {
   const isRaw =
     provider === 'anthropic' ||
     (provider?.startsWith('open') && response?.usage?.['total_tokens'] === usage?.['total_tokens']);
+  const counts = { ...usage, raw: isRaw ? response?.usage : undefined };
   return {
     id,
     provider,
     model: textOf(response, ...MODEL) ?? textOf(more, 'model'),
     service_tier: textOf(response, 'service_tier'),
-    usage: { ...usage, raw: isRaw ? response?.usage : undefined },
+    usage: withHostedTools(counts, hostedItemsIn(more?.['tool_outputs'])),
     calibrate: false,
   };
 }

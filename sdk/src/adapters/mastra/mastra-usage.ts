@@ -3,6 +3,7 @@ import type { StorageThreadType as Thread } from '@mastra/core/memory';
 import type { InputProcessor, OutputProcessor } from '@mastra/core/processors';
 import type { ProcessLLMResponseArgs } from '@mastra/core/processors';
 import type { LanguageModelUsage, ProviderMetadata } from '@mastra/core/stream';
+import { hostedCallsIn, withHostedTools } from '../hosted-tools.ts';
 import { OUTPUT, providerOf, tierOf } from '../provider-packages.ts';
 import { Reports, type Report, type UsageOptions } from '../usage.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
@@ -66,12 +67,14 @@ function reportOf({ chunks, model, ...response }: ProcessLLMResponseArgs): Repor
   if (response.fromCache || (isRefused && !output?.usage?.totalTokens)) return undefined;
   const { id, modelId } = (last('response-metadata') ?? {}) as { id?: string; modelId?: string };
   const request = response.request as { url?: string; body?: Report } | undefined;
+  const usage = output?.usage && usageOf(output.usage, metadata?.providerMetadata?.['anthropic']);
+  const parts = chunks.map(({ type, payload }) => ({ ...(payload as object), type }));
   return {
     id,
     provider: providerOf(model.provider, request?.url),
     model: modelId || model.modelId,
     service_tier: tierOf(metadata?.providerMetadata) ?? request?.body?.service_tier,
-    usage: output?.usage && usageOf(output.usage, metadata?.providerMetadata?.['anthropic']),
+    usage: withHostedTools(usage, hostedCallsIn(parts)),
   };
 }
 

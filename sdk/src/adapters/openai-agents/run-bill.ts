@@ -4,6 +4,7 @@
  */
 import type { Model, ModelRequest, ModelResponse, RequestUsage, Usage } from '@openai/agents';
 import type { Context } from '../../client/context.ts';
+import { hostedItemsIn, withHostedTools } from '../hosted-tools.ts';
 import { Reports, type Report, type UsageOptions } from '../usage.ts';
 
 type Counts = Pick<RequestUsage, 'inputTokens' | 'outputTokens'> & { inputTokensDetails?: unknown };
@@ -83,15 +84,17 @@ export class RunBill {
 
   #begin(request: ModelRequest, names: Names) {
     let call: Report | undefined;
+    let hosted = 0;
     const note = (answer: Answer): void => {
       const { usage } = answer;
       if (usage && metered.push(this.#context.id + keyOf(usage)) > METERED_MAX) metered.shift();
       const told = reportOf(answer);
+      hosted ||= hostedItemsIn(answer.providerData?.['output']);
       call = {
         id: told.id ?? call?.id,
         model: told.model ?? call?.model,
         service_tier: told.service_tier ?? call?.service_tier,
-        usage: told.usage ?? call?.usage,
+        usage: withHostedTools(told.usage ?? call?.usage, hosted),
       };
     };
     const end = (): void => {

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from .._context import AsyncContext
-from .usage import report_usage
+from .usage import hosted_tools, report_usage
 
 _metered: deque[tuple[str, int, int]] = deque(maxlen=10_000)
 """Context and counts of each call that a wrapped model has reported. A run's usage has no ids. A failed run never
@@ -100,15 +100,19 @@ class RunBill:
                     **(getattr(settings, "extra_body", None) or {}),
                 }
                 tier, model = told.get("service_tier") or asked.get("service_tier"), told.get("model") or model
+                tools = hosted_tools(getattr(item, "type", None) for item in told.get("output") or ())
                 names = {"provider": provider, "model": model, "service_tier": tier}
-                await self._send(usage, told.get("response_id") or told.get("id"), told.get("raw_usage"), **names)
+                name = told.get("response_id") or told.get("id")
+                await self._send(usage, name, told.get("raw_usage"), tools, **names)
 
-    async def _send(self, usage: Any, name: str | None = None, raw: Any = None, **report: Any) -> None:
+    async def _send(
+        self, usage: Any, name: str | None = None, raw: Any = None, tools: Any = None, **report: Any
+    ) -> None:
         from pydantic_core import to_jsonable_python
 
         if self._context is not None:
             report["id"] = name if name and name != "__fake_id__" else uuid.uuid4().hex
-            report["usage"] = usage and {**to_jsonable_python(usage), "raw": raw}
+            report["usage"] = usage and {**to_jsonable_python(usage), "raw": raw, **(tools or {})}
             await report_usage(self._context, **report, calibrate=False, outlives_cancel=True)
 
 

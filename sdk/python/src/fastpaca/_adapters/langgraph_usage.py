@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from .._context import AsyncContext, api_settings
 from .._net import run
-from .usage import report_usage
+from .usage import hosted_tools, report_usage
 
 KNOWN_MAX = 100_000
 """Answers that a saver remembers. The oldest are evicted."""
@@ -97,6 +97,8 @@ def _report_of(answer: AIMessage) -> dict[str, Any] | None:
         return None
     if provider in ("anthropic", "openai") and isinstance(raw, dict):
         usage["raw"] = raw
+    blocks = [block for block in answer.content if isinstance(block, dict)]
+    usage |= hosted_tools(block.get("name" if block.get("type") == "server_tool_call" else "type") for block in blocks)
     return {"provider": provider, "model": model, "service_tier": response.get("service_tier"), "usage": usage}
 
 

@@ -15,7 +15,7 @@ from pydantic_ai.models import ModelRequestContext
 from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
-from .usage import report_usage
+from .usage import hosted_tools, report_usage
 
 M = TypeVar("M")
 
@@ -88,14 +88,18 @@ class Meter(AbstractCapability[Any]):
             is_one_pass = len(calls) == 1 and bool(kinds) and not kinds & {"builtin-tool-call", "compaction"}
             # Programs reach other providers through the packages of these two.
             url = call.provider_url if call.provider_name in ("openai", "anthropic") else None
+            details = call.provider_details or {}
+            # Claude's usage has these, and they change its price.
+            modes = {name: details[name] for name in ("speed", "inference_geo") if name in details}
+            tools = hosted_tools(part.tool_name for part in call.parts if part.part_kind == "builtin-tool-call")
             with anyio.CancelScope(shield=True):
                 await report_usage(
                     self._billed,
                     id=call.provider_response_id or uuid4().hex,
                     provider=call.pricing_provider or url or call.provider_name,
                     model=call.model_name,
-                    service_tier=(call.provider_details or {}).get("service_tier"),
-                    usage=to_jsonable_python(call.usage) if call.usage.total_tokens else None,
+                    service_tier=details.get("service_tier"),
+                    usage=to_jsonable_python(call.usage) | modes | tools if call.usage.total_tokens else None,
                     version=self._window_version,
                     # Mocks report one token for any prompt.
                     calibrate=self._is_window and is_one_pass and call.usage.input_tokens > 1,

@@ -6,6 +6,7 @@ import asyncio
 import atexit
 import logging
 import time
+from collections.abc import Iterable
 from threading import Thread
 from typing import Any
 
@@ -23,6 +24,13 @@ CANCELLED = "its report was cancelled"
 
 # Each with its context. The event loop keeps only weak references to its tasks.
 _repeats: dict[object, AsyncContext] = {}
+
+
+def hosted_tools(kinds: Iterable[object]) -> dict[str, int]:
+    """The member of a usage that counts the tools which the provider ran for a fee. Most usage objects omit them."""
+    paid = ("web_search", "x_search", "file_search", "code_interpreter", "code_execution", "image_generation")
+    count = sum(str(kind).removesuffix("_call") in paid for kind in kinds)
+    return {"hosted_tool_requests": count} if count else {}
 
 
 async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, **report: Any) -> None:
