@@ -9,7 +9,7 @@ import {
   type CallResult,
   type Usage,
 } from '../contexts/index.ts';
-import { readCharge } from '../prices/index.ts';
+import { readCharge, usageOfResponse } from '../prices/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { answerTokens } from './rough-tokens.ts';
 import type { Upstream, UpstreamAnswer, UpstreamError } from './upstream.ts';
@@ -116,11 +116,11 @@ export class CallMeter {
     if (isMeasured(report)) this.#nanos = nanos ?? 0;
   }
 
-  /** The record of a call of which nothing more becomes known. */
+  /** The record of a call of which nothing more becomes known. An outage may store it days later. */
   async unmeasured(): Promise<Usage> {
     const { model, isAside } = this.#call;
     const read = await this.#parts.upstream.reader;
-    const fields = { id: this.id, model };
+    const fields = { id: this.id, model, at: new Date().toISOString() };
     return read(isAside ? fields : { ...fields, version: 0 }, isAside);
   }
 
@@ -145,10 +145,7 @@ export class CallMeter {
     const read = await this.#parts.upstream.reader;
     let report: Usage;
     try {
-      report = withResult(
-        read({ ...fields, usage: isObject(usage) ? usage : null }, isAside),
-        result,
-      );
+      report = withResult(read({ ...fields, usage: usageOfResponse(response) }, isAside), result);
     } catch {
       // A usage that cannot be read leaves the call unmeasured.
       report = withResult(read(fields, isAside), result);
