@@ -4,9 +4,12 @@ import { readFileSync } from 'node:fs';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { connect } from 'node:tls';
 import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
+import { BASE_URLS } from '../../src/base/base-urls.ts';
 import { VARIABLES } from '../../src/config/config.ts';
+import { routeOf, UPSTREAM_CALLS } from '../../src/http/upstream-calls.ts';
 import { CLIENT_HEARTBEAT } from '../../src/streams/sinks.ts';
 import { user } from '../gateway/calls/setup.ts';
 import { delta, endChat, startModel, type Seen } from '../support/model/index.ts';
@@ -24,19 +27,25 @@ test('appends, events and WebSocket pass through, dead nodes are skipped, and pe
   // One of the nodes is not there.
   const port = await startNginx(t, { nodes: [await freePort(), cluster.node(0).port, cluster.node(0).port] });
 
-  const dispatcher = new Agent({ connect: { rejectUnauthorized: false } });
+  const offer = connect({ host: '127.0.0.1', port, rejectUnauthorized: false, ALPNProtocols: ['h2', 'http/1.1'] });
+  await once(offer, 'secureConnect');
+  assert.equal(offer.alpnProtocol, 'h2');
+  offer.destroy();
+
+  const dispatcher = new Agent({ allowH2: true, connect: { rejectUnauthorized: false } });
   t.after(() => dispatcher.close());
   const url = `https://127.0.0.1:${port}`;
-  const call = (path: string, method = 'GET', body?: string): ReturnType<typeof fetchWith> => fetchWith(`${url}${path}`, { method, headers: JSON_TYPE, dispatcher, ...(body === undefined ? {} : { body }) });
+  const call = (path: string, method = 'GET', body?: string): ReturnType<typeof fetchWith> => fetchWith(`${url}${path}`, { method, headers: { ...JSON_TYPE, origin: url }, dispatcher, ...(body === undefined ? {} : { body }) });
   const append = async (text: string): Promise<number> => (await call('/v1/contexts/a/messages', 'POST', JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text }] } }))).status;
 
+  // The calls come from a page of this site, whose origin has the port.
   // Each node in its turn, so the dead one too; what was never sent to it goes to another.
   assert.equal((await call('/v1/contexts/a', 'PUT', '{}')).status, 201);
   for (const text of ['one', 'two', 'three', 'four']) assert.equal(await append(text), 201, text);
 
   const events = await fetchWith(`${url}/v1/contexts/a/stream`, { headers: { accept: 'text/event-stream' }, dispatcher });
   assert.equal(events.status, 200);
-  const socket = new WebSocket(`wss://127.0.0.1:${port}/v1/contexts/a/stream`, { rejectUnauthorized: false });
+  const socket = new WebSocket(`wss://127.0.0.1:${port}/v1/contexts/a/stream`, { rejectUnauthorized: false, origin: url });
   t.after(() => socket.terminate());
   await once(socket, 'open');
   const first = once(socket, 'message', { signal: AbortSignal.timeout(5000) });
@@ -79,11 +88,18 @@ test('timeouts exceed those of the server, POST is not repeated, and exports are
   const patterns = [...text.matchAll(/location ~ (\S+) \{/g)].map(([, pattern = '']) => pattern);
   const locationOf = (path: string): string => location(`~ ${patterns.find((pattern) => new RegExp(pattern).test(path))}`);
   const gateway = locationOf('/v1/responses');
-  for (const path of ['/contexts/team/a/chat/completions', '/apps/shop/responses', '/messages', '/contexts/a/v1/messages', '/apps/shop/messages', '/apps/shop/v1/messages']) assert.equal(locationOf(`/v1${path}`), gateway, path);
+  const calls = UPSTREAM_CALLS.map(({ path }) => path.slice(1).replace(':model', '.+')).filter((path) => path !== 'messages');
+  assert.equal(patterns[1], `(/v1/messages|^/v1/apps/.+/messages|/(${calls.join('|')}))$`);
+  // nginx sees ids decoded.
+  for (const base of BASE_URLS.map((route) => `/v1${route}`)) {
+    const routes = UPSTREAM_CALLS.flatMap(({ path }) => [routeOf(base, path), `${base}/v1${path}`]);
+    for (const route of routes) assert.equal(locationOf(route.replaceAll(/:\w+/g, 'team/a')), gateway, route);
+  }
   for (const path of ['/v1/contexts/a/stream', '/v1/changes']) assert.equal(locationOf(path), streams, path);
   assert.equal(locationOf('/v1/contexts/a/messages'), location('~ /messages$'));
   assert.ok(seconds('proxy_read_timeout', gateway) * 1000 > Number(VARIABLES.FASTPACA_UPSTREAM_TIMEOUT_MS.defaultText) + 60_000);
   for (const block of [streams, gateway, location('~ /messages$')]) assert.match(block, /proxy_buffering off;/);
+  assert.match(server, /keepalive_requests \d{9};\s+keepalive_time \d+d;/, 'a GOAWAY would fail requests under way');
   assert.doesNotMatch(text, /non_idempotent/, 'nginx would send an append twice');
   assert.match(server, /proxy_http_version 1\.1;/, 'connections to the nodes are kept');
 });
