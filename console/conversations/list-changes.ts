@@ -1,6 +1,6 @@
 /** Follows the feed of changes for a list, while the tab is visible. */
 import { client } from '../api.ts';
-import { poll } from '../ui.ts';
+import { follow, POLL_MS } from '../live.ts';
 
 /** Before a feed that has failed is opened again, and between the reloads of a list without one. */
 export const RETRY_MS = 5000;
@@ -17,7 +17,7 @@ export interface ListListener {
  */
 export function followChanges(prefix: string, listener: ListListener): () => void {
   let cursor: string | undefined;
-  const read = async (signal: AbortSignal): Promise<number> => {
+  return follow(async (signal, mayStay) => {
     try {
       const query = { signal, ...(prefix && { prefix }), ...(cursor && { cursor }) };
       for await (const batch of client.value.changes(query)) {
@@ -27,6 +27,7 @@ export function followChanges(prefix: string, listener: ListListener): () => voi
         if (cursor === undefined) listener.missed();
         cursor = batch.cursor;
         for (const { id, status } of batch.changes) listener.changed(id, status === 'purged');
+        if (!mayStay && !batch.has_more) return POLL_MS;
       }
       cursor = undefined;
       return 0;
@@ -38,16 +39,5 @@ export function followChanges(prefix: string, listener: ListListener): () => voi
       }
       return RETRY_MS;
     }
-  };
-  let close: (() => void) | undefined;
-  const openIfVisible = (): void => {
-    close?.();
-    close = document.hidden ? undefined : poll(read);
-  };
-  openIfVisible();
-  document.addEventListener('visibilitychange', openIfVisible);
-  return () => {
-    document.removeEventListener('visibilitychange', openIfVisible);
-    close?.();
-  };
+  });
 }

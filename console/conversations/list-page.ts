@@ -10,6 +10,7 @@ import { SelectionCost } from '../costs/selection.ts';
 import { FAMILY, FamilyBar } from './family.ts';
 import { FirstSteps } from './first-steps.ts';
 import { rowOf, rowTable, type Row } from './list-rows.ts';
+import { STREAMS_MAX } from '../live.ts';
 import { useLiveList } from './live-list.ts';
 import { PersonBar } from '../people/bar.ts';
 import { byMetadata, linkToPerson, USER_ID } from '../people/link.ts';
@@ -19,8 +20,6 @@ import { entered, filterChip, More, problem, useFollowed, valueOf, Waiting, type
 const PAGE = 50;
 /** Pages that a reload reads. Later ones come again when the reader scrolls. */
 const RELOADED_PAGES_MAX = 4;
-/** A key has a list for each of its prefixes, and a browser only six connections to a host. */
-const FEEDS_MAX = 2;
 const SESSION = `${METADATA}session_id`;
 /** Subagents of one session that are listed with it. */
 const SUBAGENTS_MAX = 500;
@@ -55,7 +54,7 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
     ${prefixes.map((prefix, index) => html`<section key=${`${erasures} ${isSplit ? prefix : ''}`}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
       ${costOf(filters, prefix)}
-      <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} hasFeed=${index < FEEDS_MAX} />
+      <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} hasFeed=${index < STREAMS_MAX} />
     </section>`)}
     ${ids.length === 0 ? null : html`<h2>Single conversations</h2><${Ids} ids=${ids} />`}
     ${prefixes.length + ids.length === 0 ? html`<p class="quiet" role="status">This key covers no id that begins like this.</p>` : null}`;

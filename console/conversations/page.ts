@@ -9,6 +9,7 @@ import { callsByAnswer, failuresBySeq } from './answer-calls.ts';
 import { call, client, contextPath, explain } from '../api.ts';
 import { ContextFacts, titleOf } from './context-facts.ts';
 import { callsText, failureText, timesText, useCosts, type Call } from '../costs/bill.ts';
+import { follow, POLL_MS } from '../live.ts';
 import { MessageLog, type Entry } from './message-log.ts';
 import { blocksOf } from './message-parts.ts';
 import { content, isShownElsewhere, MessageView, type MessageProps } from './message-view.ts';
@@ -203,14 +204,14 @@ function useStream(log: MessageLog, info: ContextInfo, isLive: boolean, onChange
   const [error, setError] = useState<string | null>(null);
   useEffect(() => {
     if (!isLive) return;
-    // The stream begins with the open drafts.
-    log.drafts.clear();
-    const controller = new AbortController();
     let timer = 0;
     let tokens = info.used_tokens;
     let isCut = false;
-    const run = async (): Promise<void> => {
-      for await (const frame of client.value.context(info.id).stream({ cursor: version.current, drafts: true, signal: controller.signal })) {
+    const read = async (signal: AbortSignal, mayStay: boolean): Promise<void> => {
+      // The stream begins with the open drafts.
+      log.drafts.clear();
+      for await (const frame of client.value.context(info.id).stream({ cursor: version.current, drafts: mayStay, signal })) {
+        setError(null);
         log.apply(frame);
         if (frame.type === 'draft' || frame.type === 'draft_ended') continue;
         if (frame.type === 'context') {
@@ -224,12 +225,17 @@ function useStream(log: MessageLog, info: ContextInfo, isLive: boolean, onChange
           timer = 0;
           isCut = false;
         }, REFRESH_MS);
+        // This frame follows the changes that were missed.
+        if (frame.type === 'context' && !mayStay) return;
       }
     };
     setError(null);
-    run().catch((reason: unknown) => void (controller.signal.aborted || setError(explain(reason))));
+    const stop = follow(async (signal, mayStay) => {
+      await read(signal, mayStay).catch((reason: unknown) => void (signal.aborted || setError(explain(reason))));
+      return mayStay ? null : POLL_MS;
+    });
     return () => {
-      controller.abort();
+      stop();
       clearTimeout(timer);
     };
   }, [isLive]);
