@@ -2,6 +2,7 @@
  * Process lifecycle: command line, signals, start, restart and exit. Exit codes: 0 after a clean stop; 1 after a failure, also
  * of --check or --restore; 2 if the command line, the configuration or the data prevent the start.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { checkCommand, readArguments, restoreCommand, trialCommand, type CommandResult } from './admin/index.ts';
 import { createTerminalLogger, localUrl } from './telemetry/terminal-log.ts';
 import { loadEnvironment, placedMessage, type Environment } from './config/environment.ts';
@@ -16,6 +17,8 @@ import type { Node as RunningNode } from './node.ts';
 
 /** After this time, a stop fails and the process exits. */
 export const STOP_MS = 10_000;
+/** A stop waits this long for a restart under way. The new node needs the rest of STOP_MS. */
+const RESTART_WAIT_MS = 3000;
 
 export async function main(): Promise<void> {
   const invocation = readArguments(process.argv.slice(2));
@@ -135,9 +138,14 @@ class Runner {
     void this.node?.reloadTls();
   }
 
-  /** Waits for a restart under way: only the new node can serve the waiting connections and close the port. */
+  /** Only the new node of a restart can serve the waiting connections. A slow start is given up, as the first one is. */
   private async closeNodes(): Promise<void> {
-    await this.running;
+    const isSlow = await Promise.race([this.running.then(() => false), sleep(RESTART_WAIT_MS, true)]);
+    if (isSlow) {
+      this.node?.closePort();
+      // It may still start while the retired nodes end their answers.
+      this.running.then(() => this.node?.close()).catch((error: unknown) => this.fail(error, 'stop_failed'));
+    }
     await Promise.all([this.node, ...this.retired].map((node) => node?.close()));
   }
 

@@ -1,6 +1,7 @@
 /** `if_store_fails: "answer"` on real nodes: without a quorum, within a stream, and on a full disk. */
 import assert from 'node:assert/strict';
-import { readFile, writeFile } from 'node:fs/promises';
+import { execFileSync } from 'node:child_process';
+import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { inspect } from 'node:util';
@@ -290,6 +291,24 @@ test('a stop during that restart closes the port, and lets answers end', async (
   const outcome = () => call(`${node.url}/health/live`).then(() => 'answered', inspect);
   await until('the port is closed', async () => (await outcome()).includes('ECONNREFUSED'));
   assert.match(await endEarly(), /Once.*\[DONE\]\n\n$/s);
+  assert.equal((await exit).code, 0);
+});
+
+test('a stop gives up a restart that does not end', async (t) => {
+  const prices = join(files, 'prices.json');
+  await writeFile(prices, '{}');
+  const settings = { FASTPACA_LOG_LEVEL: 'info', FASTPACA_PRICES_FILE: prices };
+  const { node, disk, endEarly } = await haltWithinStream(t, settings);
+  // The next start waits for a writer of this pipe.
+  await rm(prices);
+  execFileSync('mkfifo', [prices]);
+  await disk.free();
+  await until('it restarts', async () => (await node.log()).includes('disk_freed'));
+  const exit = node.kill('SIGTERM');
+  assert.match(await endEarly(), /Once.*\[DONE\]\n\n$/s);
+  await until('it has stopped', async () => (await node.log()).includes('"type":"stopped"'));
+  // The process ends only after the read.
+  await writeFile(prices, '{}', { flag: 'r+' });
   assert.equal((await exit).code, 0);
 });
 
