@@ -16,6 +16,10 @@ import { networkOf } from './client-network.ts';
 /** A closing server waits this long for a request on a connection that is new, or that it has just seen in use. */
 const SILENT_MS = 250;
 const CLOSING_POLL_MS = 20;
+/** Some clients send an empty line after a request. It begins no further one (RFC 9112 §2.2). */
+const EMPTY_LINE_BYTES = 2;
+/** Call sockets are few, and their clients give them up after 30 s of silence. */
+const CARRIER_IDLE_MS = 72_000;
 /** Checks for overdue requests within one `headersTimeout`. */
 const CHECKS_PER_TIMEOUT = 10;
 /** Pipelined requests that may wait on a connection. It is closed after the last of them. */
@@ -172,7 +176,7 @@ export class Connections {
     connection.isUpgraded = false;
     this.upgraded--;
     socket.on('data', () => this.touch(connection));
-    socket.setTimeout(this.server?.keepAliveTimeout ?? 0, () => socket.destroy());
+    socket.setTimeout(CARRIER_IDLE_MS, () => socket.destroy());
   }
 
   /** Connections that speak HTTP. */
@@ -352,7 +356,7 @@ function receiveTimeout({ socket, bytesBefore, response, isUpgraded, carrier }: 
   if (response === null) return server.headersTimeout;
   if (!response.req.complete) return server.requestTimeout;
   // Until the answer is written, the request may be unread and missing from `bytesBefore`.
-  const hasNextBegun = isWritten(response) && socket.bytesRead > bytesBefore;
+  const hasNextBegun = isWritten(response) && socket.bytesRead > bytesBefore + EMPTY_LINE_BYTES;
   return hasNextBegun ? server.headersTimeout : null;
 }
 
@@ -368,7 +372,7 @@ function isWritten(response: ServerResponse | null): boolean {
 /** Whether a request, an answer or a stream is under way. */
 function isInUse({ socket, bytesBefore, response, isUpgraded, carrier }: Connection): boolean {
   if (carrier !== null) return carrier.hasCalls || socket.writableLength > 0;
-  const isReceiving = bytesBefore !== null && socket.bytesRead > bytesBefore;
+  const isReceiving = bytesBefore !== null && socket.bytesRead > bytesBefore + EMPTY_LINE_BYTES;
   return isUpgraded || isReceiving || !isWritten(response);
 }
 

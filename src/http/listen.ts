@@ -12,10 +12,15 @@ import type { FastifyInstance } from 'fastify';
 const SOCKETS = process.platform === 'linux' ? 16 : 1;
 /** Connections that may wait for the next server. Further ones are closed. */
 const WAITING_MAX = 512;
+/** A waiting connection is read this far. Its end can be seen only behind its bytes. */
+const READ_AHEAD_BYTES = 256 * 1024;
+/** Tiny chunks cost far more memory than their bytes. */
+const READ_AHEAD_CHUNKS = 256;
 
 export class Listener {
   private readonly sockets: Server[] = [];
-  private readonly waiting: Socket[] = [];
+  /** Each with the function that ends its wait. */
+  private readonly waiting = new Map<Socket, () => void>();
   private server: Server | null = null;
   private port: number | null = null;
 
@@ -25,7 +30,10 @@ export class Listener {
     const shared = { host: address.host, port: this.port, reusePort: SOCKETS > 1 };
     await app.ready();
     this.server = app.server;
-    for (const connection of this.waiting.splice(0)) this.accept(connection);
+    for (const [connection, endWait] of this.waiting) {
+      endWait();
+      this.accept(connection);
+    }
     while (this.sockets.length < SOCKETS) {
       const socket = createServer({ allowHalfOpen: true, noDelay: true, pauseOnConnect: true }, (connection) => this.accept(connection));
       this.sockets.push(socket);
@@ -34,7 +42,7 @@ export class Listener {
     return this.port;
   }
 
-  /** Closes the server. New connections wait, unread, for the next `serve`. */
+  /** Closes the server. New connections wait for the next `serve`. */
   hold(): void {
     this.server?.close();
     this.server = null;
@@ -43,14 +51,34 @@ export class Listener {
   close(): void {
     this.hold();
     for (const socket of this.sockets) socket.close();
+    for (const connection of this.waiting.keys()) connection.destroy();
   }
 
   private accept(connection: Socket): void {
     if (this.server !== null) {
       this.server.emit('connection', connection);
       connection.resume();
-    } else if (this.waiting.length < WAITING_MAX) this.waiting.push(connection);
+    } else if (this.waiting.size < WAITING_MAX) this.keepWaiting(connection);
     else connection.destroy();
+  }
+
+  /** Drops the connection if its client leaves, so that the next server does not act on a request that was given up. */
+  private keepWaiting(connection: Socket): void {
+    const chunks: Buffer[] = [];
+    const keep = (chunk: Buffer): void => {
+      chunks.push(chunk);
+      if (connection.bytesRead > READ_AHEAD_BYTES || chunks.length >= READ_AHEAD_CHUNKS) connection.pause();
+    };
+    const drop = (): void => {
+      this.waiting.delete(connection);
+      connection.destroy();
+    };
+    connection.on('data', keep).on('end', drop).on('error', drop).resume();
+    this.waiting.set(connection, () => {
+      this.waiting.delete(connection);
+      connection.pause().off('data', keep).off('end', drop).off('error', drop);
+      connection.unshift(Buffer.concat(chunks));
+    });
   }
 }
 

@@ -58,6 +58,17 @@ test('a connection whose next request has begun to arrive is not idle', async (t
   assert.deepEqual(await statusesOf(client.send(REQUEST.slice(9)), 2), [200, 200]);
 });
 
+test('an empty line after a request leaves a connection idle', async (t) => {
+  const { openUsed, server } = await startServer(t);
+  const client = (await openUsed()).send('\r\n');
+  // Another request shows that the server has read the line.
+  await openUsed();
+  t.mock.restoreAll();
+  server.close();
+  await client.closed();
+  assert.deepEqual(client.statuses, [200]);
+});
+
 test('a connection whose answer has just ended may be used again', async (t) => {
   const { open, openUsed, server, pass } = await startServer(t);
   const [client, silent, idle] = [await open(), await open(), await openUsed()];
@@ -106,6 +117,28 @@ test('connections that wait in the kernel reach the next server', async (t) => {
 });
 
 const PUT = 'PUT /v1/contexts/c HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n';
+
+test('the next server gets the whole request of a client that waits, and none of one that left', async (t) => {
+  const listener = new Listener();
+  const port = await serve(t, listener);
+  listener.hold();
+  const append = (id: string, bytes: number): string => {
+    const body = JSON.stringify({ message: { role: 'user', content: 'x'.repeat(bytes) } });
+    const head = PUT.replace('PUT /v1/contexts/c', `POST /v1/contexts/${id}/messages`);
+    return `${head}Content-Length: ${body.length}\r\n\r\n${body}`;
+  };
+  const small = (await Wire.open(port)).send(append('small', 10));
+  const large = (await Wire.open(port)).send(append('large', 900_000));
+  const left = await Wire.open(port);
+  t.after(() => [small, large, left].forEach(({ socket }) => socket.destroy()));
+  left.socket.end(append('left', 100_000));
+  await left.closed();
+  const { app, store } = await startApp();
+  t.after(() => app.close());
+  await listener.serve(app, { host: '127.0.0.1', port });
+  assert.deepEqual([await statusesOf(small, 1), await statusesOf(large, 1)], [[201], [201]]);
+  assert.deepEqual(store.calls.map(({ id }) => id).toSorted(), ['large', 'small']);
+});
 
 test('a server behind the listener ends overdue requests, and no others', async (t) => {
   let now = performance.now();
