@@ -44,6 +44,13 @@ export type ErrorFields = Readonly<Record<string, string | number | boolean | re
 /** Retry-After of a 503 that lasts until an operator acts. The clients of all releases give up at once above 60. */
 export const PERMANENT_SECONDS = 120;
 
+/** Conflicts that the same request meets again. After a stop or an erasure, a retry could even undo it. */
+const LASTING_CONFLICTS: readonly ErrorCode[] = ['message_exists', 'context_exists', 'context_tombstoned', 'context_purged', 'idempotency_conflict', 'draft_ended', 'archive_off', 'would_lose_quorum'];
+/** The field `limit` of a refusal by `max_usd_per_day`. */
+export const DAILY_LIMIT = 'usd_per_day';
+/** Limits that do not begin anew each minute. */
+const LASTING_LIMITS: readonly unknown[] = [DAILY_LIMIT, 'contexts'];
+
 export const ARCHIVE_UNUSABLE = "This node cannot use the archive: it is off, belongs to another cluster, has gone back, or is set up wrongly. A retry does not help. An operator must act; 'fastpaca archive status' names the cause.";
 
 /** An error for the client. */
@@ -111,6 +118,13 @@ export class RestoreError extends Error {}
 export function isLoss(error: unknown): boolean {
   if (!(error instanceof ApiError)) return false;
   return error.code === 'context_lost' || (error.code === 'archive_unavailable' && (error.retryAfterSeconds ?? 0) >= PERMANENT_SECONDS);
+}
+
+/** Whether an error with a status that invites a retry (409, 429, 503) will outlast the retries. */
+export function isLasting(error: ApiError): boolean {
+  if (LASTING_CONFLICTS.includes(error.code) || isErasure(error)) return true;
+  if (LASTING_LIMITS.includes(error.fields['limit'])) return true;
+  return (error.retryAfterSeconds ?? 0) >= PERMANENT_SECONDS;
 }
 
 /** Whether an erasure has ended the call that got this error. */

@@ -7,7 +7,7 @@ import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify';
 import { webSocketRefusal, type ModelApi } from '../base/base-urls.ts';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, DAILY_LIMIT, isLasting } from '../base/errors.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
@@ -16,8 +16,6 @@ import { isMcpUrl } from './hooks/rights.ts';
 import { hasWrongBase, modelApiOf, type RequestHead } from './upstream-calls.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
-/** The field `limit` of a refusal by `max_usd_per_day`. */
-export const DAILY_LIMIT = 'usd_per_day';
 const CONTEXT_PATH = '/v1/contexts/';
 /** The first code that JSON-RPC leaves to servers. */
 const JSON_RPC_SERVER_ERROR = -32000;
@@ -36,6 +34,8 @@ export function sendError(error: unknown, request: FastifyRequest, reply: Fastif
   deps.metrics.requestAnswered(answer.status);
   reply.header('x-request-id', id);
   if (answer.retryAfterSeconds !== null) reply.header('retry-after', String(answer.retryAfterSeconds));
+  // Without it, the providers' packages retry, and Anthropic's sleeps for the whole Retry-After.
+  if (isLasting(answer)) reply.header('x-should-retry', 'false');
   // RFC 6750 §3.1: clients renew a token that is called invalid.
   if (answer.status === 401) reply.header('www-authenticate', credentialOf(request) === '' ? 'Bearer' : 'Bearer error="invalid_token"');
   if (answer.status === 403) reply.header('www-authenticate', 'Bearer error="insufficient_scope"');
@@ -49,14 +49,13 @@ export function errorFormOf(url: string, headers?: IncomingHttpHeaders): ModelAp
   return /^\/v1\/conversations(?:[/?]|$)/.test(url) ? 'openai' : modelApiOf(url, headers);
 }
 
-function textOf(error: ApiError, request: RequestHead & { is404?: boolean }): string {
-  const { url = '', headers, is404 } = request;
+function textOf(error: ApiError, { url = '', headers }: RequestHead): string {
   const { code, status, message, fields } = error;
   // MCP clients show the message of this form only.
   if (isMcpUrl(url)) return `${JSON.stringify({ jsonrpc: '2.0', id: null, error: { code: JSON_RPC_SERVER_ERROR, message, data: error.toBody() } })}\n`;
   let form = errorFormOf(url, headers);
   // Anthropic's packages show any form, and OpenAI's only their own.
-  if (is404 && hasWrongBase(request)) form ??= 'openai';
+  if (error instanceof WrongBase) form ??= 'openai';
   if (form === 'anthropic') {
     const named = ANTHROPIC_ERRORS[status] ?? (status < 500 ? 'invalid_request_error' : 'api_error');
     return `${JSON.stringify({ type: 'error', error: { type: named, message, details: { error_code: code } } })}\n`;
@@ -100,14 +99,19 @@ function isFrameworkError(error: unknown): error is FastifyError {
   return error instanceof Error && 'code' in error && typeof error.code === 'string';
 }
 
+/** Refusal of a gateway's call below a wrong base URL. */
+class WrongBase extends ApiError {
+  constructor(method: string) {
+    super('not_found', `There is no ${method} at this path. The path of your program's base URL must be /v1/apps/NAME, /v1/contexts/ID or /v1.`);
+  }
+}
+
 export function unknownCall({ method, url, headers }: FastifyRequest): ApiError {
   // A proxy in front may have removed the header Upgrade.
   const refusal = headers['sec-websocket-key'] === undefined ? null : webSocketRefusal(url);
   if (method !== 'POST' && url.startsWith('/v1/responses/')) return new ApiError('not_found', 'There is no such response. Its id was not made by this store, or the response was not stored.');
-  const advice = hasWrongBase({ method, url, headers })
-    ? "The path of your program's base URL must be /v1/apps/NAME, /v1/contexts/ID or /v1."
-    : 'GET /openapi.json lists every call.';
-  return refusal ?? new ApiError('not_found', `There is no ${method} at this path. ${advice}`);
+  if (hasWrongBase({ method, url, headers })) return new WrongBase(method);
+  return refusal ?? new ApiError('not_found', `There is no ${method} at this path. GET /openapi.json lists every call.`);
 }
 
 export function unsupportedMediaType(): ApiError {

@@ -106,6 +106,11 @@ const HEADERS: Readonly<Record<string, Header>> = {
     required: true,
     isOn: (_call, status) => status === 429 || status === 503,
   },
+  'X-Should-Retry': {
+    description: "`false` if the error will last. The providers' packages then do not retry.",
+    schema: text,
+    isOn: (_call, status) => [409, 429, 503].includes(status),
+  },
   'WWW-Authenticate': {
     description: 'As in RFC 6750.',
     schema: text,

@@ -59,6 +59,8 @@ export function modelApiOf(url: string, headers: IncomingHttpHeaders = {}): Mode
 /** Whether a request that has no route is a gateway's call below a wrong base URL. */
 export function hasWrongBase({ method, url = '', headers }: RequestHead): boolean {
   const [given = ''] = url.split('?');
+  // A model's id may have slashes.
+  if (method === 'GET' && given.includes(MODELS)) return !splitAtBase(url)?.path.startsWith(MODELS);
   const call = UPSTREAM_CALLS.find(({ path }) => given.endsWith(path));
   if (call === undefined || method !== (call.kind === 'read' ? 'GET' : 'POST')) return false;
   const isAppend = call.path === MESSAGES && !('anthropic-version' in headers);

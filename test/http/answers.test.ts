@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ApiError, ERROR_STATUS } from '../../src/base/errors.ts';
+import { ApiError, ERROR_STATUS, PERMANENT_SECONDS } from '../../src/base/errors.ts';
 import type { ErrorCode } from '../../src/base/errors.ts';
 import { appFor, ETAG } from '../support/http-double.ts';
 
@@ -55,6 +55,33 @@ test('every error of the catalogue keeps its status, code, message and fields', 
     assert.equal(response.headers['www-authenticate'], ({ 401: 'Bearer', 403: 'Bearer error="insufficient_scope"' })[status as number], code);
   }
   assert.deepEqual(logger.lines, [], 'answers meant for clients are not errors of the node');
+});
+
+test("an error that will last tells the providers' packages not to retry", async (t) => {
+  const { app, store } = await appFor(t);
+  const cases = [
+    [new ApiError('archive_unavailable', 'off', {}, PERMANENT_SECONDS), 'false'],
+    [new ApiError('rate_limited', 'a second before midnight', { limit: 'usd_per_day' }, 1), 'false'],
+    [new ApiError('rate_limited', 'too many contexts', { limit: 'contexts' }, 60), 'false'],
+    [new ApiError('context_tombstoned', 'deleted'), 'false'],
+    [new ApiError('message_exists', 'same id'), 'false'],
+    [new ApiError('conflict', 'its user was erased', { reason: 'erased' }), 'false'],
+    [new ApiError('archive_unavailable', 'down'), undefined],
+    [new ApiError('rate_limited', 'this minute', { limit: 'requests' }, 60), undefined],
+    [new ApiError('conflict', 'another turn runs'), undefined],
+  ] as const;
+  for (const [error, advice] of cases) {
+    store.failure = error;
+    assert.equal((await app.inject('/v1/conversations/c')).headers['x-should-retry'], advice, error.message);
+  }
+});
+
+test("a model's path below a wrong base URL gets the right ones, in OpenAI's form", async (t) => {
+  const { app } = await appFor(t);
+  for (const url of ['/models/gpt-5', '/v1/app/shop/models/meta/llama?a=1']) {
+    assert.match((await app.inject(url)).json().error.message, /base URL must be \/v1\/apps\/NAME/, url);
+  }
+  assert.match((await app.inject({ method: 'DELETE', url: '/v1/models/gpt-5' })).body, /openapi\.json/);
 });
 
 test('an unexpected failure is logged with its stack and tells the client nothing of it', async (t) => {

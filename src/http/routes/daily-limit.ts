@@ -1,8 +1,7 @@
 /** Refuses the paid calls of an application whose bill has reached `max_usd_per_day`. */
 import type { FastifyRequest } from 'fastify';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, DAILY_LIMIT } from '../../base/errors.ts';
 import { DAY_MS } from '../../base/time.ts';
-import { DAILY_LIMIT } from '../error-answers.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 import { appNameOf } from './app-calls.ts';
 

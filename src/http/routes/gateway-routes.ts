@@ -3,12 +3,12 @@ import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
-import { ApiError, isErasure, type ErrorCode } from '../../base/errors.ts';
+import { ApiError, isErasure } from '../../base/errors.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
 import { ModelRequest, ModelUpload, type ModelBody, type OnWait } from '../../ingest/index.ts';
 import type { Call, Gateway, Turn } from '../../gateway/index.ts';
-import { DAILY_LIMIT, unsupportedMediaType } from '../error-answers.ts';
+import { unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
 import { hasKnownEncoding } from '../hooks/packed-bodies.ts';
 import { assertRight, isReading, type DeclaredCall } from '../hooks/rights.ts';
@@ -33,13 +33,6 @@ import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 const NAMED_CALL = /^(?:\/v1)+\/(?:chat\/completions|responses|messages)(?:\?|$)/;
 const RESPONSE_CALL = /^\/v1\/responses\/([^/?]+)/;
 const NO_BODY = Buffer.alloc(0);
-/** OpenAI's packages retry after 409. After a stop or an erasure, that would undo it. */
-const FINAL_ERRORS: readonly ErrorCode[] = [
-  'draft_ended',
-  'context_purged',
-  'context_tombstoned',
-  'idempotency_conflict',
-];
 const UPSTREAM_ERRORS = ['not_found', 'upstream_failed', 'upstream_timeout'] as const;
 const RESPONSE = { response: { type: 'string', description: 'Response id.' } } as const;
 const FORM = 'multipart/form-data';
@@ -108,7 +101,7 @@ function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): vo
   const handler = (request: FastifyRequest, reply: FastifyReply) =>
     answer(reply, path === MODEL_PATH ? modelPathOf(request) : path, deps).catch(
       (error: unknown) => {
-        if (error instanceof ApiError) noteFailure(reply, error, deps);
+        if (error instanceof ApiError) noteFailure(error, deps);
         throw error;
       },
     );
@@ -163,13 +156,7 @@ function mayRetryConflict({ headers }: FastifyRequest, { destination: { kind } }
   return kind === 'sought' || kind === 'new' || String(headers['user-agent']).includes('ai-sdk');
 }
 
-function noteFailure(
-  reply: FastifyReply,
-  { code, message, fields }: ApiError,
-  deps: ApiRouteDeps,
-): void {
-  if (FINAL_ERRORS.includes(code) || fields['limit'] === DAILY_LIMIT)
-    reply.header('x-should-retry', 'false');
+function noteFailure({ code, message }: ApiError, deps: ApiRouteDeps): void {
   if (code === 'upstream_failed' || code === 'upstream_timeout')
     deps.logger.warn({ type: 'upstream_failed', reason: message }, 'a call of the upstream failed');
 }
