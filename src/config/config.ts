@@ -90,6 +90,7 @@ export const VARIABLES = {
   FASTPACA_MAX_DRAFTS: { defaultText: '16', meaning: 'Maximum number of open drafts of a context.' },
   FASTPACA_MAX_DEPTH: { defaultText: '64', meaning: 'Maximum nesting of objects and arrays in a body.' },
   FASTPACA_REQUEST_TIMEOUT_MS: { defaultText: '5000', meaning: 'Time that a request waits for a quorum before it answers 503.' },
+  FASTPACA_KEEP_ALIVE_MS: { defaultText: '780000', meaning: 'Time that an idle connection stays open. Keep it above the idle timeout of a load balancer in front.' },
   FASTPACA_RATE_LIMIT: { defaultText: '0', meaning: 'Requests per minute under /v1 for each subject or key, else each IP address. The keys of a tenant count as one. 0: no limit.' },
   FASTPACA_CORS_ORIGINS: { defaultText: '', meaning: 'Comma-separated origins whose pages may call the API, or *. Unset: pages of any origin, with a token or JWT only.' },
   FASTPACA_ALLOWED_HOSTS: { defaultText: '', meaning: 'Comma-separated host names at which a node without an API key is served. .example.com includes subdomains, * is any name. Unset: IP addresses and names that nobody can register, such as localhost.' },
@@ -183,6 +184,8 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     draftsMax: from.integer('FASTPACA_MAX_DRAFTS', 1, 256),
     depthMax: from.integer('FASTPACA_MAX_DEPTH', 8, 512),
     requestTimeoutMs: from.integer('FASTPACA_REQUEST_TIMEOUT_MS', 100, 600_000),
+    /** By default above Google's load balancer (10 minutes), and one that waits 12 for the gateway. The side that closes first loses no request. */
+    keepAliveMs: from.integer('FASTPACA_KEEP_ALIVE_MS', 1000, 86_400_000),
     /** Requests per minute and client; null: no limit. */
     rateLimit: from.integer('FASTPACA_RATE_LIMIT', 0, 100_000_000) || null,
     /** `*`: all. */

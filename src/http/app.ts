@@ -66,8 +66,6 @@ interface ReceiveTimeouts {
 }
 
 const TIMEOUTS: ReceiveTimeouts = { headersMs: 10_000, requestMs: 30_000 };
-/** Above the idle timeout of common load balancers (60 s), so that they close first and lose no request. */
-const KEEP_ALIVE_TIMEOUT_MS = 72_000;
 const HEADER_BYTES_MAX = 16 * 1024;
 /** Streams, call sockets, and links between nodes. */
 const UPGRADES = ['websocket', PEER_PROTOCOL];
@@ -134,7 +132,7 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
   // fastify applies its own timeouts only to a server that it makes itself.
   const serverOptions: ServerOptions = {
     requestTimeout: timeouts.requestMs,
-    keepAliveTimeout: KEEP_ALIVE_TIMEOUT_MS,
+    keepAliveTimeout: config.keepAliveMs,
     headersTimeout: timeouts.headersMs,
     maxHeaderSize: HEADER_BYTES_MAX,
     // Connections answers a missing Host header in the API's own form.

@@ -243,6 +243,14 @@ test('what the runtime would refuse by itself is answered in the form of the API
   assert.deepEqual(await (await open()).send('GET /v1/contexts/c HTTP/1.0\r\n\r\n').answers(1), [200], 'HTTP/1.0 has no Host');
 });
 
+test("an idle connection outlasts the 10 minutes of Google's load balancer, or what is set", async (t) => {
+  for (const [env, seconds] of [[{}, 780], [{ FASTPACA_KEEP_ALIVE_MS: '4100000' }, 4100]] as const) {
+    const client = await (await listening(t, env)).open();
+    await client.send(get('/health/live')).answers(1);
+    assert.match(client.text, new RegExp(`^Keep-Alive: timeout=${seconds}\\r$`, 'm'));
+  }
+});
+
 test('whatever the limit of open files, connections and what they open leave files for the storage', () => {
   for (const limit of [256, 1024, 4096, 20_000, 1_048_576]) {
     for (const streamsMax of [0, 512, 100_000]) {

@@ -22,7 +22,7 @@ Http = httpx.Client | httpx.AsyncClient
 CALLS_MAX = 100
 """Concurrent calls of one event loop; others wait. Also the idle httpx clients of a pool."""
 IDLE_MAX = 60.0
-"""A node closes idle connections after 72 s."""
+"""Below the time after which a node closes an idle connection."""
 
 
 class Owner(NamedTuple):
