@@ -5,7 +5,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isTenantName } from '../base/tenant-names.ts';
 import type { AppSettings } from '../config/apps-file.ts';
+import type { Apps } from '../config/apps.ts';
 import {
+  APP_FIELD,
+  labelledFields,
   type ContextConfig,
   DEFAULT_POLICY,
   type AppLink,
@@ -86,15 +89,27 @@ function policyChange(
   return { followsPolicy, policy, hasDefaultLimit: false, targetRatioGiven: false };
 }
 
+interface Put {
+  /** Null: the PUT creates the context. */
+  readonly current: ContextConfig | null;
+  /** The settings after the change. */
+  readonly merged: ContextConfig;
+  readonly apps: Pick<Apps, 'of'> | undefined;
+}
+
 /**
  * Links a context of an application when a client turns its expiry off. Without a link, that choice
- * looks like the default, which follows the file. `merged`: the settings after the change.
+ * looks like the default, which follows the file.
  */
-export function withOwnTtl(change: PutSettings, merged: ContextConfig): PutSettings {
+export function withOwnTtl(change: PutSettings, { current, merged, apps }: Put): PutSettings {
   if (change.ttlSeconds !== 0) return change;
-  const name = appNameIn({ metadata: JSON.parse(Buffer.from(merged.metadataText).toString()) });
-  if (name === undefined || !isTenantName(name)) return change;
-  const followsPolicy = change.policy === undefined && isPlain(merged.policy);
+  const label =
+    labelledFields(merged).get(APP_FIELD) || labelledFields(current).get(APP_FIELD) || '';
+  const isCovered = label === '' ? apps?.of(EVERY_APP).ttlSeconds : isTenantName(label);
+  if (!isCovered) return change;
+  const name = label || EVERY_APP;
+  // An import creates a context with all its settings, also those that it took from the file.
+  const followsPolicy = (current === null || change.policy === undefined) && isPlain(merged.policy);
   return { ...change, app: { name, followsTtl: false, followsPolicy, hasUpstream: false } };
 }
 

@@ -133,8 +133,9 @@ export class Store {
     if (retained.length > 0 && (info?.message_count ?? 0) === 0) {
       await context.patchMetadata(Object.fromEntries(retained.map((key) => [key, null])));
     }
-    // Before the messages, so that an interrupted import leaves none that could expire.
-    if (isKeptForever) await keepForever(context);
+    // The PUT that creates a context exempts it at once. A repeated import keeps later changes.
+    const isUnlinked = info?.app === undefined && info?.ttl_seconds === null;
+    if (isKeptForever && isUnlinked) await context.update({ ttl_seconds: null });
     await this.#appendRest(context, conversation, { info, match, onAdded });
     return match.versions;
   }
@@ -368,10 +369,4 @@ function* batchesOf(
 function settingsToCreate({ settings, isKeptForever }: Conversation): Settings {
   const { ttl_seconds: ttl = null, ...others } = settings;
   return ttl === null && !isKeptForever ? others : { ...others, ttl_seconds: ttl };
-}
-
-/** Only a PUT to an existing context exempts it from retention. A repeated import keeps later changes. */
-async function keepForever(context: Context): Promise<void> {
-  const { app, ttl_seconds } = await context.info();
-  if (app === undefined && ttl_seconds === null) await context.update({ ttl_seconds: null });
 }

@@ -141,6 +141,30 @@ test('an import that ends after its first messages has already exempted their ch
   assert.deepEqual(await settingsOf('halted'), [null, 'last_n']);
 });
 
+test('an import that ends as soon as it has created a chat has already exempted it', async (t) => {
+  let hasCreated = false;
+  const proxy = await serve(t, (request, response) => {
+    if (hasCreated) return void response.writeHead(403).end();
+    const { method, url = '', headers } = request;
+    const passed = request.pipe(httpRequest(node.url + url, { method, headers }));
+    passed.on('response', (answer) => {
+      hasCreated ||= method === 'PUT' && answer.statusCode === 201;
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers));
+    });
+  });
+  const env = { FASTPACA_URL: proxy, FASTPACA_API_KEY: OPERATOR };
+  await save({ early: { ttl_seconds: 900, policy: SUMMARY }, '*': { ttl_seconds: 900 } });
+  const policy = { strategy: 'last_n' };
+  for (const [id, metadata] of Object.entries({ early: { app: 'early' }, unlabelled: {} })) {
+    hasCreated = false;
+    const chat = { id, metadata, token_budget: 8000, policy, kept_forever: true };
+    const line = JSON.stringify({ ...chat, messages: [user('Q')] });
+    assert.notEqual((await run(['import', '-'], env, line)).code, 0);
+    await ask('early', id);
+    assert.deepEqual(await settingsOf(id), [null, 'summary'], id);
+  }
+});
+
 test('a PUT holds against the turn that applies a changed file', async () => {
   await save({ raced: { ttl_seconds: 900 } });
   const id = await create('raced');
