@@ -50,6 +50,13 @@ const node = (parent: string, role: string, said: string, more = {}): object => 
     ...more,
   },
 });
+const fragments = (parent: string, inserted_at: string, said: object): object => ({
+  parent,
+  message: {
+    inserted_at,
+    fragments: Object.entries(said).map(([type, content]) => ({ type, content })),
+  },
+});
 const entry = (
   uuid: string,
   parentUuid: string | null,
@@ -675,6 +682,80 @@ export const SAMPLES: readonly Sample[] = [
         chosen: [question, answer],
         rejected: [question, other],
         messages: [question, answer],
+      },
+    ],
+  },
+  {
+    format: 'conversations',
+    id: 'calls-twice',
+    window: withTool(),
+    records: [
+      {
+        messages: [
+          question,
+          {
+            role: 'assistant',
+            content: [{ type: 'tool_call', tool_call_id: 'c', ...call }],
+            tool_calls: [{ id: 'c', type: 'function', function: call }],
+          },
+          { role: 'tool', tool_call_id: 'c', content: [{ type: 'tool_output', text: 'shipped' }] },
+          answer,
+        ],
+      },
+    ],
+  },
+  {
+    format: 'conversations',
+    id: 'calls-with-results',
+    window: withTool(),
+    records: [
+      {
+        messages: [
+          question,
+          { role: 'assistant', toolCalls: [{ id: 'c', name: 'find', args, result: 'shipped' }] },
+          answer,
+        ],
+      },
+    ],
+  },
+  {
+    format: 'ATIF',
+    id: 'trajectory',
+    window: withTool(),
+    isTimed: true,
+    records: [
+      {
+        schema_version: 'ATIF-v1.5',
+        session_id: 'trajectory',
+        steps: [
+          { source: 'user', message: Q, timestamp: TIME },
+          {
+            source: 'agent',
+            message: '',
+            tool_calls: [{ tool_call_id: 'c', function_name: 'find', arguments: args }],
+            observation: { results: [{ source_call_id: 'c', content: 'shipped' }] },
+          },
+          { source: 'agent', message: A },
+        ],
+      },
+    ],
+  },
+  {
+    format: 'DeepSeek',
+    id: 'fragments',
+    window: PLAIN,
+    branches: { 2: OTHER },
+    isTimed: true,
+    records: [
+      {
+        id: 'fragments',
+        inserted_at: TIME,
+        mapping: {
+          root: { parent: null, message: null },
+          1: fragments('root', TIME, { REQUEST: Q }),
+          2: fragments('1', TIME, { RESPONSE: other.content }),
+          3: fragments('1', LATER, { SEARCH: 'Pages', THINK: 'Hm', RESPONSE: A }),
+        },
       },
     ],
   },

@@ -21,14 +21,15 @@ Formats:
   message rows    JSON or CSV with a role and a content, grouped by chatId or the like;
                   also LangChain's message_store and OpenAI threads
   messages of     OpenAI, Anthropic, Gemini, Bedrock, LangChain, the AI SDK, Pydantic AI
-  chat products   ChatGPT, Claude.ai, Open WebUI, LibreChat
-  agents          Claude Code, Codex, Gemini CLI, pi, Google ADK
+  chat products   ChatGPT, Claude.ai, DeepSeek, Open WebUI, LibreChat
+  agents          Claude Code, Codex, Gemini CLI, pi, Google ADK, ATIF
   model calls     Langfuse, LangSmith, OpenTelemetry, Bedrock invocation log,
                   batch or request log, preference pairs
   any other rows  with --map, such as
                     --map conversation=ticket,role=author.kind,text=body,time=sent
                     --map question=instruction+input,answer=output
-                  messages=FIELD names a list of messages, rows=FIELD one of records
+                  messages=FIELD names a list of messages, rows=FIELD one of records,
+                  calls=FIELD and results=FIELD the tool calls of a row
 
 --budget, --model and --policy replace those settings of an export, and of
 conversations that were imported before.

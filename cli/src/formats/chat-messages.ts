@@ -5,6 +5,7 @@
 import { CHAT_MESSAGE_FIELDS } from '../../../src/messages/chat-messages.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import { ROLES, speakerNamed } from '../../../src/messages/roles.ts';
+import { readCall, withoutCopies } from './calls.ts';
 import {
   described,
   Fields,
@@ -22,7 +23,8 @@ import {
   type Json,
 } from './fields.ts';
 import { Refusal, type Entry, type Position, type Reading } from './format.ts';
-import { callPart, filePart, isBareCall, isToolPart, OLDER_CALL } from './parts.ts';
+import { noteMetadata } from './omissions.ts';
+import { callPart, filePart, isToolPart, OLDER_CALL } from './parts.ts';
 import { partsOfChat, readParts, textPart } from './parts.ts';
 import { readTime } from './times.ts';
 
@@ -146,7 +148,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   const beside = filtered(chatFieldsIn(record), (_, name) => isApi || name === 'reasoning_content');
   for (const name of Object.keys(beside)) fields.take(plainName(name));
   const text = isScalar(content) ? (said[0]?.['text'] ?? null) : null;
-  const parts = withOtherParts(said, fields, { ...beside, text });
+  const parts = withOtherParts(said, fields, { beside, text, reading });
   if (reading.isCsv && content === '' && parts.length === 1) {
     reading.note('rows without content are stored as empty messages');
   }
@@ -162,6 +164,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   const own = isJson(unpacked(fields.get('metadata')))
     ? objectIn(unpacked(fields.take('metadata')))
     : {};
+  noteMetadata(fields.rest(), reading);
   const metadata = {
     ...own,
     ...(reading.isCsv ? filtered(fields.rest(), isFilled) : fields.rest()),
@@ -290,8 +293,17 @@ export function chatFieldsIn(record: Json): Json {
   });
 }
 
+interface Others {
+  /** Fields that the API has too. */
+  readonly beside: Json;
+  /** The content, if it is one text. */
+  readonly text: unknown;
+  readonly reading: Reading;
+}
+
 /** Brings the calls and files beside the content into the API's layout, for the server's reader. */
-function withOtherParts(said: readonly Json[], fields: Fields, { text, ...given }: Json): Json[] {
+function withOtherParts(said: readonly Json[], fields: Fields, others: Others): Json[] {
+  const { beside: given, text, reading } = others;
   const extra = objectIn(fields.get('additionalkwargs'));
   const callId = idOf(takeCell(fields, 'toolcallid') ?? extra['tool_call_id']);
   const refusal = takeCell(fields, 'refusal');
@@ -306,15 +318,19 @@ function withOtherParts(said: readonly Json[], fields: Fields, { text, ...given 
     type: 'tool-invocation',
     toolInvocation,
   }));
-  const parts = [...(hasCalls ? [] : readParts(invoked)), ...said, ...takeFiles(fields)];
+  const listed = withoutCopies(
+    calls.filter(isJson).flatMap((call) => readCall(call, reading)),
+    older === undefined ? [] : [callPart(unpacked(older))],
+  );
+  const [parts, toolCalls] = withoutCopies(
+    [...(hasCalls ? [] : readParts(invoked)), ...said, ...takeFiles(fields)],
+    listed.flat(),
+  );
   const beside = {
     ...given,
     tool_call_id: hasCalls ? undefined : callId,
     refusal: isText(refusal) ? refusal : undefined,
-    tool_calls: [
-      ...calls.filter(isJson).flatMap((call) => (isBareCall(call) ? readParts(call) : call)),
-      ...(older === undefined ? [] : [callPart(unpacked(older))]),
-    ],
+    tool_calls: toolCalls,
   };
   if (!Object.values(beside).some(isFilled)) return parts;
   const isPlain = parts.length === (text === null ? 0 : 1);

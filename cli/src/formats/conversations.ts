@@ -29,6 +29,7 @@ import {
   type Result,
 } from './format.ts';
 import { isMessage, isPydantic, readMessage, readMessages } from './messages.ts';
+import { noteMetadata } from './omissions.ts';
 import { owningMetadata, retainedIn } from './ownership.ts';
 import { isBareCall, readParts } from './parts.ts';
 import { datesIn } from './times.ts';
@@ -379,7 +380,13 @@ function readSettings(fields: Fields, reading: Reading): Settings {
   if (typeof rest['token_budget'] === 'number') {
     return { ...exportedSettings(rest), metadata: owningMetadata(metadata, rest) };
   }
-  return { metadata: { ...scalarsOf(rest, reading).metadata, ...metadata } };
+  const { metadata: scalars = {} } = scalarsOf(rest, reading);
+  // `takeSystem` has looked at the prompt.
+  noteMetadata(
+    filtered(scalars, (_, key) => key !== 'prompt'),
+    reading,
+  );
+  return { metadata: { ...scalars, ...metadata } };
 }
 
 function isRecordList(value: unknown): boolean {

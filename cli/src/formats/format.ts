@@ -89,6 +89,8 @@ export interface FieldMap {
   readonly text?: string | undefined;
   readonly question?: string | undefined;
   readonly answer?: string | undefined;
+  readonly calls?: string | undefined;
+  readonly results?: string | undefined;
   readonly time?: string | undefined;
 }
 
@@ -106,8 +108,8 @@ export interface Reading {
   readonly options: ReadOptions;
   /** Every value is text, also JSON and numbers. */
   readonly isCsv: boolean;
-  /** Tells the user of a decision, or of something that is not stored. */
-  readonly note: (text: string) => void;
+  /** Tells the user of a decision, or of something that is not stored. One note lists all its fields. */
+  readonly note: (text: string, field?: string) => void;
 }
 
 /** A reader of a wrapper returns the records inside. Null: a record without messages. */

@@ -3,6 +3,7 @@
  * To add one, list it here and put a sample into test/cli/import-samples.ts.
  */
 import { ADK } from './adk.ts';
+import { ATIF } from './atif.ts';
 import { CONVERSATION, ROW, THREAD, WRAPPER } from './conversations.ts';
 import { knownRole, UnknownRole } from './chat-messages.ts';
 import { described, Fields, isJson, objectIn, type Json } from './fields.ts';
@@ -13,11 +14,12 @@ import { guessMap } from './map-advice.ts';
 import { MappedRows } from './mapped.ts';
 import { isMessage } from './messages.ts';
 import { pi } from './pi.ts';
-import { CHATGPT, CLAUDE_AI, LIBRECHAT, OPEN_WEBUI } from './products.ts';
+import { CHATGPT, CLAUDE_AI, DEEPSEEK, LIBRECHAT, OPEN_WEBUI } from './products.ts';
 import { claudeCode, codex } from './sessions.ts';
 import { OPENTELEMETRY } from './spans.ts';
 import { LANGFUSE, LANGSMITH } from './traces.ts';
 
+export { keyOfPart } from './calls.ts';
 export { chatFieldsIn, knownRole, UnknownRole } from './chat-messages.ts';
 export { isStreamable } from './conversations.ts';
 export { eventNote, isEvent } from './events.ts';
@@ -34,12 +36,14 @@ export type {
 } from './format.ts';
 export { isMessage, readMessages } from './messages.ts';
 export { isToolPart, pairable, partsOfChat, readParts } from './parts.ts';
+export { UNBILLED, unbilledFields } from './usage.ts';
 
 /** Readers for one file. The first that recognises a record reads it, so the general ones are last. */
 export function createFormats({ map }: ReadOptions = {}): readonly Format[] {
   if (map !== undefined) return [new MappedRows(map)];
   return [
     CHATGPT,
+    DEEPSEEK,
     CLAUDE_AI,
     OPEN_WEBUI,
     LIBRECHAT,
@@ -48,6 +52,7 @@ export function createFormats({ map }: ReadOptions = {}): readonly Format[] {
     geminiCli(),
     pi(),
     ADK,
+    ATIF,
     LANGFUSE,
     LANGSMITH,
     OPENTELEMETRY,

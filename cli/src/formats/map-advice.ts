@@ -1,4 +1,5 @@
 /** Guesses the `--map` for a record of an unknown layout, by the names and values of its fields. */
+import { isCall, isResult } from './calls.ts';
 import { CHAT_FIELDS, knownRole, TIME_FIELDS } from './chat-messages.ts';
 import { answerIn } from './conversations.ts';
 import {
@@ -25,6 +26,8 @@ interface Field {
 }
 
 const FIELDS_MAX = 500;
+/** Messages of a list that are searched for calls and results. */
+const ROWS_MAX = 100;
 /** Names that `--map` reads as they are, and that a terminal shows as they are. */
 const NAMEABLE = /^(?!\s*$)[^\p{C}\p{Zl}\p{Zp}=+]{1,100}$/u;
 const ROLE = /^(role|from|sender|speaker|author|who|direction|(is|from)(user|bot|human|ai))$/;
@@ -52,6 +55,7 @@ export function guessMap(record: Json, { byProse = true } = {}): FieldMap | unde
   const deep = fieldsOf(record, { isThroughLists: true });
   const conversation = conversationOf(own);
   const map =
+    guessTree(own) ??
     guessRow(own) ??
     guessRow(deep.filter(({ value }) => !isScalar(value))) ??
     guessList(own, conversation ?? idOf(record['id'])) ??
@@ -89,9 +93,38 @@ function guessList(fields: readonly Field[], id: string | undefined): FieldMap |
     const [map, conversation] = [guessRow(inner), conversationOf(inner)];
     if (map && conversation && id === undefined) return { rows: path, conversation, ...map };
     if (isMessage(list[0])) return { messages: path };
-    if (map !== undefined) return { messages: path, ...map };
+    if (map !== undefined) return { messages: path, ...map, ...guessTools(list) };
   }
   return undefined;
+}
+
+/** An object of nodes that name their parents. Its root may have no message. */
+function guessTree(fields: readonly Field[]): FieldMap | undefined {
+  for (const { path, value } of fields) {
+    const nodes = Object.values(objectIn(unpacked(value)))
+      .slice(0, ROWS_MAX)
+      .map(objectIn);
+    if (!nodes.every((node) => new Fields(node).has('parent', 'parentid'))) continue;
+    const map = nodes
+      .map((node) => guessRow(fieldsOf(node, { isThroughLists: true })))
+      .find(Boolean);
+    if (map !== undefined) return { messages: path, ...map, ...guessTools(nodes) };
+  }
+  return undefined;
+}
+
+/** The reader finds `tool_calls` by itself. */
+function guessTools(rows: readonly unknown[]): FieldMap {
+  const fields = rows
+    .slice(0, ROWS_MAX)
+    .flatMap((row) => fieldsOf(objectIn(row), { isThroughLists: false }));
+  const pathOf = (accepts: (item: unknown) => boolean): string | undefined =>
+    fields.find(({ value }) => listIn(value).length > 0 && listIn(value).every(accepts))?.path;
+  const calls = pathOf(isCall);
+  return {
+    calls: plainName(calls ?? '') === 'toolcalls' ? undefined : calls,
+    results: pathOf(isResult),
+  };
 }
 
 /** The first field of the first pattern that has text, or what `isWhole` accepts. */

@@ -3,7 +3,9 @@ import { InvalidArgumentError } from 'commander';
 import { CliError, ExitCode } from '../errors.ts';
 import type { FieldMap } from './format.ts';
 
-const KEYS = 'conversation role text question answer system time messages rows'.split(' ');
+const KEYS = 'conversation role text question answer calls results system time messages rows'.split(
+  ' ',
+);
 
 /** Adds the pairs of one option to those of earlier ones. */
 export function parseMap(text: string, earlier: FieldMap = {}): FieldMap {
@@ -36,7 +38,8 @@ export function checkMap({ role, text, question, answer, ...others }: FieldMap):
     throw new CliError(ExitCode.usage, '--map needs both role and text.');
   }
   if (isPair || role !== undefined) return;
-  if ((others.time ?? others.system) !== undefined || !(others.messages ?? others.rows)) {
+  const ofRow = others.time ?? others.system ?? others.calls ?? others.results;
+  if (ofRow !== undefined || !(others.messages ?? others.rows)) {
     throw new CliError(ExitCode.usage, '--map needs role and text, or question and answer.');
   }
 }

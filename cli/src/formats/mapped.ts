@@ -1,6 +1,7 @@
 /** Rows of any layout, whose fields `--map` names. */
 import { partType } from '../../../src/messages/part-types.ts';
 import { speakerNamed } from '../../../src/messages/roles.ts';
+import { isCall, readCall, readResult, withoutCopies } from './calls.ts';
 import { readPosition, readRole } from './chat-messages.ts';
 import {
   answerIn,
@@ -15,9 +16,11 @@ import {
   described,
   Fields,
   filtered,
+  idOf,
   isFilled,
   isJson,
   isScalar,
+  isText,
   listIn,
   objectIn,
   plainName,
@@ -29,9 +32,10 @@ import { at, Refusal } from './format.ts';
 import type { Entry, FieldMap, Format, Piece, Reading, Result } from './format.ts';
 import { requestOf } from './logs.ts';
 import { isMessage } from './messages.ts';
-import { readParts, textPart } from './parts.ts';
+import { noteDropped, noteMetadata } from './omissions.ts';
+import { isToolPart, partsOfChat, readParts, textPart } from './parts.ts';
 import { readTime } from './times.ts';
-import { usageIn, withUsage } from './usage.ts';
+import { UNBILLED, unbilledFields, usageIn } from './usage.ts';
 
 export class MappedRows implements Format {
   readonly name = 'mapped rows';
@@ -50,7 +54,10 @@ export class MappedRows implements Format {
   read(record: Json, reading: Reading): Result {
     const { messages, rows } = this.#map;
     const records = recordsIn(this.#get(record, rows));
-    if (records !== null) return { records };
+    if (records !== null) {
+      if (rows !== '.') noteDropped(without(record, [rows]), reading);
+      return { records };
+    }
     if (messages !== undefined && valueAt(record, messages) !== undefined) {
       return this.#readList(record, messages, reading);
     }
@@ -108,9 +115,12 @@ export class MappedRows implements Format {
   }
 
   #readList(record: Json, path: string, reading: Reading): Piece {
-    const list = unpacked(this.#get(record, path)) ?? [];
-    if (!Array.isArray(list)) {
-      throw new Refusal(`${quoted(path)} is ${described(list)}. Name a list with --map messages=.`);
+    const given = unpacked(this.#get(record, path)) ?? [];
+    const list = recordsIn(given);
+    if (list === null) {
+      throw new Refusal(
+        `${quoted(path)} is ${described(given)}. Name a list with --map messages=.`,
+      );
     }
     const chats = new Set(list.map((row) => chatOf(objectIn(row), reading)).filter(isFilled));
     if (chats.size > 1) {
@@ -122,11 +132,31 @@ export class MappedRows implements Format {
     const rest = without(record, [path, this.#map.system]);
     const piece = readConversation({ ...rest, messages: isMapped ? [] : list }, reading);
     const inner = { ...reading, isCsv: false };
-    const entries = (isMapped ? list : []).flatMap((row, index) =>
-      at(`message ${index + 1}`, () => this.#entries(objectIn(unpacked(row)), inner)),
+    const rows = (isMapped ? list : []).map((row) => objectIn(unpacked(row)));
+    const isTree = isJson(given) && rows.some((row) => parentOf(row) !== null);
+    const entries = rows.flatMap((row, index) =>
+      at(`message ${index + 1}`, () =>
+        isTree ? this.#node(row, inner) : this.#entries(row, inner),
+      ),
     );
     const id = this.#map.conversation === undefined ? piece.id : this.#chatOf(record, reading);
-    return { ...piece, id, entries: [...this.#system(record), ...piece.entries, ...entries] };
+    const all = [...this.#system(record), ...piece.entries, ...entries];
+    return { ...piece, id, entries: all, ...(isTree && { arrangement: 'tree' }) };
+  }
+
+  /** A node without a message, such as the root, only connects others. */
+  #node({ children: _children, ...row }: Json, reading: Reading): Entry[] {
+    for (const path of this.#paths()) for (const term of termsOf(row, path)) this.#get(row, term);
+    const isSaid = this.#isRow(row);
+    if (!isSaid) noteDropped(row, reading);
+    const said = isSaid ? this.#entries(row, reading) : [];
+    const entries: Entry[] = said.length > 0 ? said : [{ message: null }];
+    const node = idOf(row['id']);
+    return entries.map((entry, index) => ({
+      ...entry,
+      node: index === entries.length - 1 ? node : `${node} ${index}`,
+      parent: index === 0 ? parentOf(row) : undefined,
+    }));
   }
 
   #readRow(row: Json, reading: Reading): Piece | null {
@@ -144,8 +174,8 @@ export class MappedRows implements Format {
     const isAlone =
       id === undefined && this.#map.role === undefined && reading.options.id === undefined;
     // Each request repeats the system prompt and the turns before it.
-    const isWhole =
-      entries.filter(({ message }) => speakerNamed(message?.role ?? '') !== 'assistant').length > 1;
+    const speakers = entries.map(({ message }) => speakerNamed(message?.role ?? ''));
+    const isWhole = speakers.filter((each) => each === 'user' || each === 'system').length > 1;
     if (isWhole && !isAlone)
       reading.note('a request with several messages is a conversation of its own');
     if (isAlone || isWhole) {
@@ -162,48 +192,82 @@ export class MappedRows implements Format {
   }
 
   #entries(row: Json, reading: Reading): Entry[] {
-    const { role, text, question, answer, time } = this.#map;
+    const { role, text, question, answer, calls, results, time } = this.#map;
     if (this.#skipsEvent(row, reading)) return [];
     if (!this.#isRow(row)) throw new Refusal(lacks(row, this.#paths()[0] ?? ''));
-    const said = role === undefined ? this.#pair(row, reading) : this.#single(row, role, reading);
-    if (said.length === 0) reading.note('rows without text are not stored');
+    const read = [role, text, question, answer, calls, results, time];
     const fields = new Fields(
       without(
         row,
-        [role, text, question, answer, time].flatMap((path) => termsOf(row, path)),
+        read.flatMap((path) => termsOf(row, path)),
       ),
     );
+    const said = role === undefined ? this.#pair(row, reading) : this.#single(row, fields, reading);
     const undated = { ...reading, options: { dates: 'ignore' } } as const;
     const position = readPosition(fields, time === undefined ? reading : undated);
     const when = readTime(this.#get(row, time), reading) ?? position.time;
     const metadata = filtered(fields.rest(), isFilled);
-    const counts = { tokens: filtered(metadata, (_, key) => /token/i.test(key)) };
+    const unread = without(metadata, [this.#map.conversation, this.#map.system]);
+    if (said.length === 0) {
+      reading.note('rows without text are not stored');
+      noteDropped(unread, reading);
+      for (const field of unbilledFields(unread, false)) reading.note(UNBILLED, field);
+    } else {
+      noteMetadata(unread, reading);
+    }
     // The id of a row may be that of its conversation, and not of its call.
     const usage =
-      usageIn(answer && unpacked(valueAt(row, answer))) ??
-      usageIn({ ...metadata, id: null }) ??
-      usageIn({ ...metadata, ...counts, id: null });
-    const isAnswered = said.at(-1)?.message?.role === 'assistant';
-    return withUsage(said, isAnswered ? usage : undefined).map(({ message, usage }, index) => ({
+      usageIn(answer && unpacked(valueAt(row, answer))) ?? usageIn({ ...metadata, id: null });
+    // The results of a message's calls come after it.
+    const last = role === undefined ? said.length - 1 : 0;
+    return said.map(({ message }, index) => ({
       message:
-        message && index === said.length - 1
+        message && index === last
           ? { ...message, metadata: { ...metadata, ...message.metadata } }
           : message,
-      usage,
+      usage: index === last && isAnswer(message?.role) ? usage : undefined,
       time: when,
       seq: position.seq,
       follows: index > 0,
     }));
   }
 
-  #single(row: Json, path: string, reading: Reading): Entry[] {
+  /** Takes from `others` the fields that Chat Completions has beside the content. */
+  #single(row: Json, others: Fields, reading: Reading): Entry[] {
+    const { role: path = '', text } = this.#map;
     const given = this.#get(row, path);
     if (given === undefined) throw new Refusal(lacks(row, path));
     if (!isScalar(given) || given === '') {
       throw new Refusal(`the role in ${quoted(path)} is empty or no text. Name another field.`);
     }
     const role = readRole(String(given), reading, { isOpen: false });
-    return said(role, this.#parts(row, this.#map.text));
+    const content = this.#parts(row, text);
+    const results = this.#results(row, reading);
+    if (speakerNamed(role) === 'tool' && !content.some(isToolPart)) {
+      const id = idOf(others.take('toolcallid'));
+      const output = content.length > 1 ? content : (content[0]?.['text'] ?? content);
+      const parts = id === undefined ? content : partsOfChat({ content: output, tool_call_id: id });
+      return [...said(role, parts), ...results];
+    }
+    const take = (name: string, accepts: (value: unknown) => boolean): unknown =>
+      isAnswer(role) ? others.take(others.find([name], accepts)) : undefined;
+    const thoughts = partsOfChat({ reasoning_content: take('reasoningcontent', isText) });
+    const calls = this.#calls(row, reading, () => take('toolcalls', isCallList));
+    return [...said(role, [...thoughts, ...withoutCopies(content, calls).flat()]), ...results];
+  }
+
+  #calls(row: Json, reading: Reading, byDefault?: () => unknown): Json[] {
+    const { calls: path } = this.#map;
+    const value = path === undefined ? byDefault?.() : this.#get(row, path);
+    if (!isCallList(value)) {
+      throw new Refusal(`${quoted(path)} has no calls. Give each "name" and "arguments".`);
+    }
+    const calls = itemsIn(value).flatMap((call) => readCall(objectIn(call), reading));
+    return partsOfChat({ tool_calls: calls });
+  }
+
+  #results(row: Json, reading: Reading): Entry[] {
+    return itemsIn(this.#get(row, this.#map.results)).map((each) => readResult(each, reading));
   }
 
   /** The fields may also hold a whole request and its response. */
@@ -218,6 +282,8 @@ export class MappedRows implements Format {
       ...(request === null
         ? said('user', this.#parts(row, question))
         : readConversation(request, reading).entries),
+      ...said('assistant', this.#calls(row, reading)),
+      ...this.#results(row, reading),
       ...(isScalar(answered) || answerIn(answered) === null
         ? said('assistant', this.#parts(row, answer))
         : readAnswer(answered, reading)),
@@ -242,6 +308,25 @@ export class MappedRows implements Format {
 
 function said(role: string, parts: readonly Json[]): Entry[] {
   return parts.length === 0 ? [] : [{ message: { role, parts } }];
+}
+
+function isAnswer(role = ''): boolean {
+  return speakerNamed(role) === 'assistant';
+}
+
+/** The elements of a cell, or its only value. */
+function itemsIn(cell: unknown): readonly unknown[] {
+  return isFilled(cell) && !/^(null|\\N)$/i.test(isText(cell) ? cell : '')
+    ? [unpacked(cell)].flat()
+    : [];
+}
+
+function isCallList(cell: unknown): boolean {
+  return itemsIn(cell).every(isCall);
+}
+
+function parentOf(node: Json): string | null {
+  return idOf(new Fields(node).first('parent', 'parentid')) ?? null;
 }
 
 /** Whether a cell holds a model request. Other JSON is the text of a message. */
@@ -273,11 +358,16 @@ function stepOf(record: Json, path: string): readonly [key: string, rest?: strin
 /** Null for a field that is empty, undefined for one that is absent. `.` is the record itself. */
 function valueAt(value: unknown, path: string): unknown {
   if (path === '.') return value;
-  const inner = unpacked(value);
-  const record = Array.isArray(inner) ? Object.fromEntries(inner.entries()) : objectIn(inner);
+  const record = membersOf(value);
   const [key, rest] = stepOf(record, path) ?? [];
   if (key === undefined) return undefined;
   return rest === undefined ? record[key] : valueAt(record[key], rest);
+}
+
+/** The fields of an object, or the elements of a list by their indexes. */
+function membersOf(value: unknown): Json {
+  const inner = unpacked(value);
+  return Array.isArray(inner) ? Object.fromEntries(inner.entries()) : objectIn(inner);
 }
 
 function without(record: Json, paths: readonly (string | undefined)[]): Json {
@@ -285,8 +375,7 @@ function without(record: Json, paths: readonly (string | undefined)[]): Json {
     const [key, rest] = (path === undefined ? undefined : stepOf(all, path)) ?? [];
     if (key === undefined) return all;
     const { [key]: value, ...others } = all;
-    const inner = unpacked(value);
-    const left = rest !== undefined && isJson(inner) ? without(inner, [rest]) : {};
+    const left = rest === undefined ? {} : without(membersOf(value), [rest]);
     return Object.keys(left).length === 0 ? others : { ...others, [key]: left };
   }, record);
 }

@@ -25,10 +25,12 @@ import {
   isText,
   listIn,
   objectIn,
+  plainName,
   unpacked,
   type Json,
 } from './fields.ts';
 import { at, Refusal, type Entry, type ForeignMessage, type Reading } from './format.ts';
+import { noteMetadata } from './omissions.ts';
 import { OLDER_CALL, pairable, readParts, standardBase64, toolPart } from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn } from './usage.ts';
@@ -67,9 +69,15 @@ export function readMessage(value: unknown, reading: Reading): readonly Entry[] 
   const record = objectIn(value);
   return layout.read(record, reading).map((entry) => {
     const isAnswer = speakerNamed(entry.message?.role ?? '') === 'assistant';
-    const usage = isAnswer ? usageIn(langChainOf(record)?.data ?? record) : undefined;
+    const usage = isAnswer ? usageOf(record, reading) : undefined;
     return usage === undefined ? entry : { ...entry, usage };
   });
+}
+
+function usageOf(record: Json, { options: { groupBy = '' } }: Reading): Entry['usage'] {
+  // An id that names the conversation would make all its calls one.
+  const row = filtered(record, (_, key) => plainName(key) !== plainName(groupBy));
+  return usageIn(langChainOf(record)?.data) ?? usageIn(row);
 }
 
 export function readMessages(list: readonly unknown[], reading: Reading): Entry[] {
@@ -253,6 +261,7 @@ function readWrapped(record: Json, reading: Reading): Entry[] {
   fields.take(fields.find(MESSAGE_COLUMNS));
   const node = idOf(fields.take('id'));
   const { time, seq } = readPosition(fields, reading);
+  noteMetadata(fields.rest(), reading);
   return readMessage(innerMessage(record), { ...reading, isCsv: false }).map(
     ({ message, ...entry }) => ({
       ...entry,

@@ -125,6 +125,7 @@ function typedPart(part: Json): Json {
   if (type === 'image_file' && isText(inner['file_id'])) {
     return { type: 'input_image', detail: 'auto', ...inner };
   }
+  if (type === 'tool_output' && isText(text) && !isToolPart(part)) return textPart(text);
   // LibreChat.
   if (type === 'think' && typeof think === 'string') return { type: 'reasoning', text: think };
   if (type === 'tool_call' && isJson(part['tool_call'])) {
@@ -171,10 +172,11 @@ function renamedPart(part: Json): Json | null {
 }
 
 /** A result of OpenTelemetry, or a call whose id is absent or a list. */
-function isTracedTool({ type, id, arguments: args }: Json): boolean {
-  return (
-    type === 'tool_call_response' || (type === 'tool_call' && args !== undefined && !isText(id))
-  );
+function isTracedTool(part: Json): boolean {
+  const { type, arguments: args } = part;
+  if (type === 'tool_call_response') return true;
+  const { callId } = classifyPart(part);
+  return type === 'tool_call' && args !== undefined && (callId === '' || callId === NO_ID);
 }
 
 function tracedTool({ type, id: given, name, arguments: args, response, result }: Json): Json {

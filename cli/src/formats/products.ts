@@ -15,7 +15,15 @@ import {
   unpacked,
   type Json,
 } from './fields.ts';
-import { at, type Entry, type ForeignMessage, type Format, type Reading } from './format.ts';
+import {
+  at,
+  Refusal,
+  type Entry,
+  type ForeignMessage,
+  type Format,
+  type Reading,
+} from './format.ts';
+import { noteMetadata } from './omissions.ts';
 import { callPart, filePart, missingFile, readParts, textPart } from './parts.ts';
 import { datesIn, readTime } from './times.ts';
 import { usageIn } from './usage.ts';
@@ -50,6 +58,23 @@ export const CHATGPT: Format = {
       ...datesIn(rest, reading),
       settings: scalarsOf(rest, reading),
     };
+  },
+};
+
+/** The tree of ChatGPT, with other messages. */
+export const DEEPSEEK: Format = {
+  name: 'DeepSeek',
+  recognises: (record) => isJson(record['mapping']) && 'inserted_at' in record,
+  read({ mapping, id, ...rest }, reading) {
+    const entries = Object.entries(objectIn(mapping)).map(([node, value]) =>
+      at(`message ${quoted(node)}`, () => {
+        const { parent, message } = objectIn(value);
+        const said = isJson(message) ? deepSeekEntry(message, reading) : { message: null };
+        return { ...said, node, parent: idOf(parent) ?? null };
+      }),
+    );
+    const settings = scalarsOf(rest, reading);
+    return { id: idOf(id), arrangement: 'tree', entries, ...datesIn(rest, reading), settings };
   },
 };
 
@@ -213,6 +238,31 @@ function chatGptParts(content: Json, reading: Reading): Json[] {
   if (typeof (text ?? result) === 'string') return texts(text ?? result);
   reading.note(`content of the type ${quoted(type)} is stored as data, which windows leave out`);
   return [{ type: 'data-chatgpt', data: content }];
+}
+
+function deepSeekEntry({ fragments, files, inserted_at, ...rest }: Json, reading: Reading): Entry {
+  if (!Array.isArray(fragments)) {
+    throw new Refusal('it has no "fragments". Name its fields with --map messages=mapping,….');
+  }
+  const said = fragments.map(objectIn);
+  const parts = [
+    ...listIn(files).map((file) => namedFile(objectIn(file)['file_name'], reading)),
+    ...said.map((fragment) => deepSeekPart(fragment, reading)),
+  ];
+  const role = said.some(({ type }) => type === 'REQUEST') ? 'user' : 'assistant';
+  noteMetadata(rest, reading);
+  const message = parts.length === 0 ? null : { role, parts, metadata: rest };
+  return { message, time: readTime(inserted_at, reading) };
+}
+
+function deepSeekPart(fragment: Json, { note }: Reading): Json {
+  const { type, content } = fragment;
+  if (typeof content === 'string') {
+    if (type === 'REQUEST' || type === 'RESPONSE') return textPart(content);
+    if (type === 'THINK') return { type: 'reasoning', text: content };
+  }
+  note(`content of the type ${quoted(type)} is stored as data, which windows leave out`);
+  return { type: 'data-deepseek', data: fragment };
 }
 
 function claudeEntry(message: Json, reading: Reading): Entry {

@@ -36,7 +36,7 @@ export function datesIn(record: Json, reading: Reading): Pick<Piece, 'createdAt'
     }
   };
   return {
-    createdAt: read('createdat', 'createtime', 'created', 'starttime'),
+    createdAt: read('createdat', 'createtime', 'created', 'starttime', 'insertedat'),
     updatedAt: read('updatedat', 'updatetime', 'updated', 'lastupdated'),
   };
 }

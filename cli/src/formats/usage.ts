@@ -1,15 +1,20 @@
 /** Recorded model calls. The server reads a provider's usage; this file reads flat counts. */
-import { Fields, idOf, isText, objectIn, unpacked, type Json } from './fields.ts';
+import { Fields, filtered, idOf, isJson, isScalar, isText, objectIn } from './fields.ts';
+import { plainName, unpacked, type Json } from './fields.ts';
 import type { Entry, RecordedUsage } from './format.ts';
+
+export const UNBILLED = 'fields with tokens that are not billed';
 
 const names = (text: string): readonly string[] => text.split(' ');
 
-const HOLDERS = names('usagedetails usagemetadata usage tokenusage tokens');
+const HOLDERS = names('usagedetails usagemetadata usage tokenusage tokens metrics');
 const MODEL = names('model modelname modelversion providedmodelname');
 const PROVIDER = names('modelprovider providerurl providername provider');
-const INPUT = names('inputtokens prompttokens prompttokencount requesttokens input prompt');
+const INPUT = names(
+  'inputtokens prompttokens prompttokencount requesttokens inputtokencount tokensin tokensinput tokensprompt promptevalcount input prompt',
+);
 const OUTPUT = names(
-  'outputtokens completiontokens candidatestokencount responsetokens output completion',
+  'outputtokens completiontokens candidatestokencount responsetokens outputtokencount tokensout tokensoutput tokenscompletion evalcount output completion',
 );
 const TOTAL = names('totaltokens totaltokencount total');
 /** Counts that the input includes, unless the numbers tell otherwise. */
@@ -21,11 +26,20 @@ const WRITTEN = names('cachewritetokens cachewrite cachecreation promptdetails.c
 const READ_BESIDE = names('cachereadinputtokens inputcacheread inputcachedtokens');
 const WRITTEN_BESIDE = names('cachecreationinputtokens cachewriteinputtokens inputcachecreation');
 const TOOLS_BESIDE = names('tooluseprompttokencount tool');
+const COUNTS = new Set(
+  [INPUT, OUTPUT, TOTAL, READ, WRITTEN, READ_BESIDE, WRITTEN_BESIDE, TOOLS_BESIDE].flat(),
+);
+/** Plain names of counts, as opposed to the limits of a request. */
+const COUNT_NAME = /^(?!.*(max|budget|limit)).*(tokens|tokencount|evalcount)/;
+/** Such as `metadata.usage.inputTokens`. */
+const DEPTH_MAX = 3;
 
 /** Of a response, a message or a record of a trace; undefined if it has none. */
 export function usageIn(value: unknown): RecordedUsage | undefined {
   const fields = new Fields(objectIn(value));
-  const usage = HOLDERS.map((name) => readCounts(name, fields)).find(Boolean);
+  const usage =
+    HOLDERS.map((name) => readCounts(name, objectIn(unpacked(fields.get(name))))).find(Boolean) ??
+    readCounts('tokens', columnsIn(objectIn(value)));
   if (usage === undefined) return undefined;
   const details = new Fields(objectIn(fields.first('responsemetadata', 'providerdetails')));
   const textOf = (spellings: readonly string[]): string | undefined =>
@@ -46,12 +60,47 @@ export function withUsage(entries: readonly Entry[], usage: RecordedUsage | unde
   }));
 }
 
+/** The fields with tokens that are not billed. `isBilled`: `usageIn` has found a call in them. */
+export function unbilledFields(record: Json, isBilled: boolean): string[] {
+  return Object.keys(record).filter((key) => {
+    const value = record[key];
+    if (!hasTokens(key, value, 0)) return false;
+    if (!isBilled) return true;
+    // An object beside a billed call holds or repeats its usage.
+    return isScalar(unpacked(value)) && !(COUNTS.has(columnName(key)) && isCount(value));
+  });
+}
+
+function hasTokens(key: string, given: unknown, depth: number): boolean {
+  const isNamed = COUNT_NAME.test(plainName(key));
+  const value = unpacked(given);
+  if (!isJson(value)) return isNamed && isScalar(value) && /[1-9]/.test(String(value));
+  return (
+    depth < DEPTH_MAX &&
+    Object.entries(value).some(([inner, each]) => {
+      const isHeld = (isNamed || /usage/i.test(key)) && COUNTS.has(plainName(inner));
+      return hasTokens(isHeld ? 'tokens' : inner, each, depth + 1);
+    })
+  );
+}
+
+/** Counts among the other fields of a row, where a bare `input` or `total` means something else. */
+function columnsIn(row: Json): Json {
+  const columns = filtered(row, (_, key) => COUNT_NAME.test(plainName(key)));
+  return Object.fromEntries(Object.entries(columns).map(([key, cell]) => [columnName(key), cell]));
+}
+
+/** A flattened table has the column `usage.prompt_tokens`. */
+function columnName(key: string): string {
+  return plainName(key).replace(/^.*\.|^usage/, '');
+}
+
 /** Undefined without input: products write zeros for an answer that no model wrote. */
-function readCounts(holder: string, record: Fields): Json | undefined {
-  const usage = objectIn(unpacked(record.get(holder)));
+function readCounts(holder: string, usage: Json): Json | undefined {
+  if (Object.keys(usage).length === 0) return undefined;
   const fields = new Fields(usage);
   const count = (spellings: readonly string[]): number =>
-    Number(fields.get(fields.find(spellings, isCount)) ?? 0);
+    countOf(fields.get(fields.find(spellings, isCount))) ?? 0;
   const [given, output, total] = [count(INPUT), count(OUTPUT), count(TOTAL)];
   const cached = count(READ) + count(WRITTEN);
   const isCachedBeside = cached > given || total === given + output + cached;
@@ -68,10 +117,20 @@ function readCounts(holder: string, record: Fields): Json | undefined {
     cache_read_tokens: count([...READ_BESIDE, ...READ]),
     cache_write_tokens: count([...WRITTEN_BESIDE, ...WRITTEN]),
     // The server prefers this if it knows the shape. Tracing tools mix the names of several shapes.
-    raw: holder === 'tokens' || 'input' in usage ? undefined : usage,
+    raw: ['tokens', 'metrics'].includes(holder) || 'input' in usage ? undefined : usage,
   };
 }
 
 function isCount(value: unknown): boolean {
-  return (typeof value === 'number' || isText(value)) && /^\d{1,10}$/.test(String(value));
+  return countOf(value) !== undefined;
+}
+
+/** Spreadsheets group thousands, and pandas writes 900 as 900.0 in a column with empty cells. */
+function countOf(value: unknown): number | undefined {
+  if (typeof value !== 'number' && !isText(value)) return undefined;
+  const text = String(value).trim();
+  const whole = isText(value) ? text.replace(/[.,]00?$/, '') : text;
+  const isGrouped = isText(value) && /^[1-9]\d{0,2}([,.'’\s]\d{3})+$/.test(whole);
+  const digits = isGrouped ? whole.replace(/\D/g, '') : whole;
+  return /^\d{1,10}$/.test(digits) ? Number(digits) : undefined;
 }

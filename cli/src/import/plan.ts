@@ -8,6 +8,7 @@ import { PartRole } from '../../../src/messages/tool-parts.ts';
 import { isMessageId } from '../../../src/messages/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
+import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { Spool } from '../files/spool.ts';
 import {
   at,
@@ -15,6 +16,8 @@ import {
   parseExactly,
   quoted,
   Refusal,
+  UNBILLED,
+  unbilledFields,
   type Entry,
   type ForeignMessage,
   type Json,
@@ -36,6 +39,8 @@ const CONVERSATIONS_MAX = 10_000_000;
 const MESSAGES_MAX = 10_000_000;
 /** Different notes that are kept. */
 const NOTES_MAX = 100;
+/** Fields that one note lists. */
+const FIELDS_MAX = 100;
 const APART = 'Import files of different people one by one, each with its own --prefix.';
 /** Key of rows whose conversation gets its name at the end of the file. No id is empty. */
 export const UNNAMED = '';
@@ -90,6 +95,8 @@ export interface PlanOptions extends OrderOptions {
 export class Plan {
   /** Each note with the first place that it applies to. */
   readonly notes = new Map<string, string>();
+  /** By note, the fields that it lists. */
+  readonly #fields = new Map<string, readonly string[]>();
   readonly #options: PlanOptions;
   readonly #spool: Spool;
   /** Offset of the newest link by id. */
@@ -108,7 +115,8 @@ export class Plan {
     this.#spool = spool;
   }
 
-  note(place: string, text: string): void {
+  note(place: string, text: string, field?: string): void {
+    if (field !== undefined) return this.#noteField(place, text, field);
     if (this.notes.has(text) || this.notes.size > NOTES_MAX) return;
     this.notes.set(this.notes.size < NOTES_MAX ? text : 'further notes are not shown', place);
   }
@@ -140,6 +148,7 @@ export class Plan {
       const name = `message ${index + (entries[0]?.edge === 'first' ? 0 : 1)}`;
       return at(name, () => this.#slotOf(entry, `${origin.place}: ${name}`));
     });
+    this.#noteUnbilled(entries, piece.settings, origin.place);
     this.#link(id, [id], { ...origin, ...piece, slots });
   }
 
@@ -218,6 +227,30 @@ export class Plan {
 
   close(): void {
     this.#spool.close();
+  }
+
+  #noteField(place: string, text: string, field: string): void {
+    const known = this.#fields.get(text) ?? [];
+    if (known.includes(field) || known.length > FIELDS_MAX) return;
+    const listing = (fields: readonly string[]): string =>
+      `${text}: ${fields.map((each, i) => (i < FIELDS_MAX ? quoted(each) : '…')).join(', ')}`;
+    const first = this.notes.get(listing(known)) ?? place;
+    this.notes.delete(listing(known));
+    this.notes.set(listing([...known, field]), first);
+    this.#fields.set(text, [...known, field]);
+  }
+
+  /** Readers put the fields that they do not know into the metadata. */
+  #noteUnbilled(entries: readonly Entry[], settings: Piece['settings'], place: string): void {
+    const fields = entries.flatMap(({ message, usage }) => {
+      const { [LAYOUT]: _layout, ...metadata } = message?.metadata ?? {};
+      return unbilledFields(metadata, usage !== undefined);
+    });
+    // The tokens of a conversation may be the sum of its calls.
+    if (entries.every(({ usage }) => usage === undefined)) {
+      fields.push(...unbilledFields(settings?.metadata ?? {}, false));
+    }
+    for (const field of fields) this.note(place, UNBILLED, field);
   }
 
   #slotOf({ message: read, ...position }: Entry, place: string): Slot {

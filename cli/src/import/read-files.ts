@@ -212,7 +212,10 @@ class SourceReader {
     }
     const wasRecognised = this.isRecognised;
     this.isRecognised = true;
-    const note = (text: string): void => this.#plan.note(place, (this.#lastNote = text));
+    const note = (text: string, field?: string): void => {
+      if (field === undefined) this.#lastNote = text;
+      this.#plan.note(place, text, field);
+    };
     const result = at(place, () =>
       readRecord(format, record, { options: this.#options, isCsv: this.#isCsv, note }),
     );

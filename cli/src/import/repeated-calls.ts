@@ -4,7 +4,7 @@
  */
 import { classifyPart, NO_ID, PartRole } from '../../../src/messages/tool-parts.ts';
 import { speakerNamed } from '../../../src/messages/roles.ts';
-import type { ForeignMessage, Json } from '../formats/index.ts';
+import { keyOfPart, type ForeignMessage, type Json } from '../formats/index.ts';
 import type { Slot } from './order.ts';
 
 /** Consecutive answers, and the number of results after them by call id. */
@@ -37,10 +37,13 @@ export function findRepeats(
     for (const slot of answers) {
       const parts = partsOf(slot).map((part, index) => {
         const { role, callId } = classifyPart(part);
-        const text = JSON.stringify(part);
+        const text = keyOfPart(part);
         const isCall = role === PartRole.call;
         const isRun = isCall && (callId === NO_ID || takeResult(results, callId));
-        return { index, text, isCall, isNew: isRun || !(current.has(text) || earlier.has(text)) };
+        const isNew = isRun || !(current.has(text) || earlier.has(text));
+        // One message may have a call twice.
+        if (isCall && !results.has(NO_ID)) current.add(text);
+        return { index, text, isCall, isNew };
       });
       for (const { text } of parts) current.add(text);
       if (slot.isOwn === true || parts.every(({ isCall, isNew }) => isNew || !isCall)) continue;
