@@ -8,7 +8,7 @@ import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { save } from './files-fixtures.ts';
-import { fileText, type Sample } from './import-samples.ts';
+import { fileText, TIME, type Sample } from './import-samples.ts';
 
 /** Each conversation as its texts and call ids, the billed calls, and the notes. */
 async function read(records: Sample['records'], options: ImportOptions = {}) {
@@ -67,6 +67,15 @@ test('a call that a message has twice is stored once, in any two layouts', async
     const { chats } = await read([question, { role: 'assistant', ...step }, result, answer]);
     assert.deepEqual(chats, ['q c c a'], JSON.stringify(step));
   }
+});
+
+test('an item that repeats a call is stored once, but an export stays as it is', async () => {
+  const item = { type: 'function_call', call_id: 'c', ...find };
+  for (const first of [item, { role: 'assistant', tool_calls: [call] }]) {
+    assert.deepEqual((await read([question, first, item, result])).chats, ['q c c']);
+  }
+  const said = { version: 1, role: 'assistant', parts: [call], inserted_at: TIME };
+  assert.deepEqual((await read([1, 2].map((seq) => ({ seq, ...said })))).chats, ['c c']);
 });
 
 test('equal calls stay if they have ids or results of their own', async () => {

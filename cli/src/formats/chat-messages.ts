@@ -177,7 +177,8 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
     metadata,
     token_count: 'inserted_at' in record ? undefined : tokens,
   };
-  return { ...position, message, isOwn: isVerbatim && 'inserted_at' in record };
+  const isExported = isVerbatim && 'inserted_at' in record;
+  return { ...position, message, isOwn: isExported, ...(isExported && { isExported }) };
 }
 
 /** `isOpen`: the layout allows roles of the application's own, as the API does. */

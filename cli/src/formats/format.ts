@@ -46,6 +46,8 @@ export interface Entry extends Position {
   readonly message: ForeignMessage | null;
   /** This store exported it, or an adapter gives it back as it is, so its parts stay as they are. */
   readonly isOwn?: boolean;
+  /** This store exported it, so it is stored even if it repeats another. */
+  readonly isExported?: boolean;
 }
 
 /**

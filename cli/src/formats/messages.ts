@@ -111,7 +111,7 @@ function readExported(record: Json): Entry[] {
     ...(isText(author) && { author }),
   };
   const position = { seq: Number(seq), time: Date.parse(String(time)) };
-  return [{ ...position, message, isOwn: true }];
+  return [{ ...position, message, isOwn: true, isExported: true }];
 }
 
 export function isPydantic({ kind, parts }: Json): boolean {

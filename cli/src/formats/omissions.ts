@@ -6,7 +6,7 @@ import type { Reading } from './format.ts';
 /** Plain names of the fields that identify, date or count a message. */
 const LABELS = new Set(
   [
-    'ts seq turn position created updated createdat updatedat insertedat sentat datetime',
+    'schemaversion ts seq turn position created updated createdat updatedat insertedat sentat datetime',
     'chat conversation thread session parent title name user username useremail author uid',
     'role type object model modelname provider servicetier usage usagemetadata tokenusage metrics',
   ].flatMap((names) => names.split(' ')),

@@ -106,6 +106,7 @@ export function readParts(content: unknown): Json[] {
 
 function readPart(part: unknown): Json {
   if (isScalar(part)) return textPart(String(part));
+  if (isJson(part) && isOutputText(part)) return textPart(part['text']);
   const read = isJson(part) ? (isText(part['type']) ? typedPart(part) : untypedPart(part)) : null;
   if (read !== null) return read;
   throw new Refusal(
@@ -125,7 +126,6 @@ function typedPart(part: Json): Json {
   if (type === 'image_file' && isText(inner['file_id'])) {
     return { type: 'input_image', detail: 'auto', ...inner };
   }
-  if (type === 'tool_output' && isText(text) && !isToolPart(part)) return textPart(text);
   // LibreChat.
   if (type === 'think' && typeof think === 'string') return { type: 'reasoning', text: think };
   if (type === 'tool_call' && isJson(part['tool_call'])) {
@@ -169,6 +169,11 @@ function renamedPart(part: Json): Json | null {
     return filePart(uri, mediaType ?? `${String(part['modality'])}/*`);
   const kind = /^(image|video|audio)_url$/.exec(String(type))?.[1];
   return kind !== undefined && isText(value) ? filePart(value, `${kind}/*`) : null;
+}
+
+/** The content of a tool's message, whose call that message names. */
+function isOutputText(part: Json): boolean {
+  return part['type'] === 'tool_output' && isText(part['text']) && !isToolPart(part);
 }
 
 /** A result of OpenTelemetry, or a call whose id is absent or a list. */

@@ -74,7 +74,7 @@ export function unbilledFields(record: Json, isBilled: boolean): string[] {
 function hasTokens(key: string, given: unknown, depth: number): boolean {
   const isNamed = COUNT_NAME.test(plainName(key));
   const value = unpacked(given);
-  if (!isJson(value)) return isNamed && isScalar(value) && /[1-9]/.test(String(value));
+  if (!isJson(value)) return isNamed && isScalar(value) && /(?!0)\p{N}/u.test(String(value));
   return (
     depth < DEPTH_MAX &&
     Object.entries(value).some(([inner, each]) => {

@@ -18,6 +18,7 @@ export interface Slot extends Position {
   /** Of a row that may be joined with those of other files: its file. */
   file?: string | undefined;
   readonly isOwn?: boolean | undefined;
+  readonly isExported?: boolean | undefined;
   /** Only of a message with a part that may be unknown. */
   readonly place?: string;
   readonly callIds?: readonly string[] | undefined;

@@ -46,9 +46,11 @@ export function findRepeats(
         return { index, text, isCall, isNew };
       });
       for (const { text } of parts) current.add(text);
-      if (slot.isOwn === true || parts.every(({ isCall, isNew }) => isNew || !isCall)) continue;
+      if (slot.isExported === true || parts.every(({ isCall, isNew }) => isNew || !isCall))
+        continue;
       const kept = parts.filter(({ isNew }) => isNew).map(({ index }) => index);
-      repeats.set(slot, kept);
+      // An adapter needs all parts of its message.
+      if (slot.isOwn !== true || kept.length === 0) repeats.set(slot, kept);
     }
     previous = current;
   }
