@@ -106,6 +106,7 @@ export function readParts(content: unknown): Json[] {
 
 function readPart(part: unknown): Json {
   if (isScalar(part)) return textPart(String(part));
+  if (isJson(part) && isOutputText(part)) return textPart(part['text']);
   const read = isJson(part) ? (isText(part['type']) ? typedPart(part) : untypedPart(part)) : null;
   if (read !== null) return read;
   throw new Refusal(
@@ -170,11 +171,17 @@ function renamedPart(part: Json): Json | null {
   return kind !== undefined && isText(value) ? filePart(value, `${kind}/*`) : null;
 }
 
+/** The content of a tool's message, whose call that message names. */
+function isOutputText(part: Json): boolean {
+  return part['type'] === 'tool_output' && isText(part['text']) && !isToolPart(part);
+}
+
 /** A result of OpenTelemetry, or a call whose id is absent or a list. */
-function isTracedTool({ type, id, arguments: args }: Json): boolean {
-  return (
-    type === 'tool_call_response' || (type === 'tool_call' && args !== undefined && !isText(id))
-  );
+function isTracedTool(part: Json): boolean {
+  const { type, arguments: args } = part;
+  if (type === 'tool_call_response') return true;
+  const { callId } = classifyPart(part);
+  return type === 'tool_call' && args !== undefined && (callId === '' || callId === NO_ID);
 }
 
 function tracedTool({ type, id: given, name, arguments: args, response, result }: Json): Json {
