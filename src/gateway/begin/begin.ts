@@ -2,12 +2,13 @@
  * Begins a call at any URL, with the plans from find/. Each plan is proposed for
  * the version that was read: if the context has changed, nothing is stored and the search goes on.
  */
-import { ApiError, nullOn } from '../../base/errors.ts';
+import { ApiError } from '../../base/errors.ts';
 import { plainId } from '../../contexts/index.ts';
 import { CallMeter, OpenCall } from '../../models/index.ts';
 import type { Aside, Findings, Replay } from '../find/finding.ts';
 import { AppSearch } from '../find/in-app.ts';
 import { findNamed } from '../find/named.ts';
+import { nullIfGone } from '../find/stored-conversation.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { admittedPayer, promptTokensOf } from '../plan/payer.ts';
 import { settingsFor } from '../plan/settings.ts';
@@ -16,14 +17,6 @@ import { beginTurn, withMetadata, type OpenTurn } from './turn.ts';
 
 export type OpenAside = Pick<Aside, 'kind' | 'conversation'> &
   Pick<OpenTurn, 'open' | 'isCreated' | 'members'>;
-
-const nullIfGone = nullOn(
-  'context_not_found',
-  'context_purged',
-  'context_tombstoned',
-  'archive_unavailable',
-  'context_lost',
-);
 
 /** Throws ApiError invalid_request. */
 export function findingsOf(running: RunningCall): Findings {

@@ -21,6 +21,16 @@ interface RepeatedField {
 
 export type RepeatedFields = Readonly<Record<string, RepeatedField>>;
 
+/** The choices of an answer that had several (plan/choices.ts). */
+export interface Choices {
+  readonly digests: readonly string[];
+  /** The words of spoken choices, by the id of their audio. */
+  readonly transcripts?: Readonly<Record<string, string>>;
+  /** Digests of the request's messages and of its system prompt (find/fingerprints.ts). */
+  readonly history?: string | undefined;
+  readonly prompt?: string | undefined;
+}
+
 export interface Receipt {
   /** Digest of the request. */
   readonly request: string;
@@ -47,6 +57,8 @@ export interface Receipt {
   readonly omitted?: (SearchState & { readonly model: string }) | undefined;
   /** A digest of the history up to here, while the log equals that of its program (find/fingerprints.ts). */
   readonly chain?: string | undefined;
+  /** Read it with `choicesIn`. */
+  readonly choices?: Choices | undefined;
   /** The number of messages in the answer. */
   readonly count: number;
   readonly isComplete: boolean;
@@ -125,6 +137,19 @@ export function withReceipt(
     ...messages.slice(0, -1),
     { ...last, metadata: { ...last.metadata, [RECEIPT]: receipt } },
   ];
+}
+
+/** Undefined if the answer had one choice, or the record is malformed. */
+export function choicesIn(message: ItemMessage | undefined): Choices | undefined {
+  const choices = receiptOf(message)?.choices;
+  if (!Array.isArray(choices?.digests)) return undefined;
+  const transcripts = Object.values(choices.transcripts ?? {});
+  return transcripts.every((words) => typeof words === 'string') ? choices : undefined;
+}
+
+export function withChain(message: ItemMessage, chain: Receipt['chain']): ItemMessage {
+  const receipt = { ...receiptOf(message), chain };
+  return { ...message, metadata: { ...message.metadata, [RECEIPT]: receipt } };
 }
 
 function echoOf(members: JsonObject, stored: RepeatedFields): RepeatedFields | undefined {

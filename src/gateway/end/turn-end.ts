@@ -3,6 +3,7 @@ import { ApiError } from '../../base/errors.ts';
 import type { Usage } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
 import type { CallOutcome } from '../../models/index.ts';
+import { recordOfChoices } from '../plan/choices.ts';
 import type { Answer, Protocol } from '../protocols/protocol.ts';
 import { withReceipt, type PromptFacts } from './receipt.ts';
 import type { OpenTurn } from '../begin/turn.ts';
@@ -40,9 +41,10 @@ function store(
   { outcome: { status }, report, facts }: End,
 ): Promise<void> {
   const isComplete = status === 'completed';
-  const { marks = [], chain } = (answer && turn.fingerprintsOf?.(answer.messages)) ?? {};
+  const { marks = [], chain, asked } = (answer && turn.fingerprintsOf?.(answer)) ?? {};
   const receipt = { ...turn.receipt, ...facts, isComplete };
-  const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain });
+  const choices = answer?.choices && { ...recordOfChoices(answer.choices), ...asked };
+  const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain, choices });
   if (answer === null || messages.length === 0) {
     // The question may be the cause, and would then spoil all later turns.
     return turn.open.endWith(report, { takeBack: status === 'stopped' ? null : turn.question });

@@ -6,8 +6,9 @@ import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, Ending, OpenDraft, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
-import { keyOf, type Receipt } from '../end/receipt.ts';
+import { keyOf, type Choices, type Receipt } from '../end/receipt.ts';
 import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
+import type { Answer } from '../protocols/protocol.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
 /** Findings in order of preference. The search resumes only if one could not be stored. */
@@ -42,13 +43,16 @@ export interface PlannedTurn extends Found {
     readonly conversation: StoredConversation;
   };
   /** Computes the index keys of the model's answer. Absent if the call names its conversation. */
-  readonly fingerprintsOf?:
-    | ((answer: readonly ItemMessage[]) => Pick<Ending, 'marks'> & Pick<Receipt, 'chain'>)
-    | undefined;
+  readonly fingerprintsOf?: ((answer: Answer) => AnswerKeys) | undefined;
   /** The conversation was matched, not named. If it is gone, the search continues. */
   readonly isGuess?: boolean;
   /** The revision of the settings, if they came from a stale read. The write checks it. */
   readonly ifRevision?: number;
+}
+
+interface AnswerKeys extends Pick<Ending, 'marks'>, Pick<Receipt, 'chain'> {
+  /** Stored only if the answer has several choices. */
+  readonly asked?: Pick<Choices, 'history' | 'prompt'>;
 }
 
 /** A side request, such as for a title: billed to the conversation, but not stored in its log. */

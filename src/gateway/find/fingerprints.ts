@@ -10,6 +10,9 @@
  *   beforeAnswer   the messages before the answer,         rewrites the answer, or sends
  *                  without the system prompt               only its id
  *
+ * A spoken answer is also indexed by the id of its audio, and one with several choices by its
+ * question (taken-choice.ts).
+ *
  * Messages are hashed by their keys (plan/history.ts), so their JSON layout does not matter.
  * Fingerprints are stored: a change to what is hashed loses the existing conversations.
  */
@@ -21,6 +24,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { itemKeysOf } from '../plan/history.ts';
 import { namedId } from '../plan/item-references.ts';
 import { isReference, promptOf } from '../plan/log-changes.ts';
+import { audioId, bareAudioId } from '../plan/spoken-answers.ts';
 
 const FINGERPRINT_CHARS = 22;
 const CHAIN_CHARS = 8;
@@ -35,10 +39,13 @@ const NEWEST_MAX = 3;
  * programs move `cache_control` among these answers.
  */
 const UNSETTLED = 2;
+/** A question's fingerprint only proposes answers, so it need not hash a long text. */
+const QUESTION_CHARS = 256;
 const ROLE = 'assistant: ';
 const ITEM = 'item: ';
 
 export interface Fingerprints {
+  /** Equals `spoken` if the request has only the id of the answer's audio. */
   readonly exact: string;
   /** Null if the answer is too short, even when joined with earlier ones. */
   readonly answerOnly: string | null;
@@ -46,6 +53,8 @@ export interface Fingerprints {
   readonly beforeAnswer: string | null;
   /** `answerOnly` of the model's own words, if the request supplied the answer's beginning. */
   readonly afterPrefill?: string | null;
+  /** Hashes the id of the audio in the model's answer. */
+  readonly spoken?: string;
   /** The history is long enough that an `exact` match is unlikely to be a coincidence. */
   readonly isDistinctive: boolean;
   /**
@@ -53,6 +62,8 @@ export interface Fingerprints {
    * in the answer's metadata (end/receipt.ts), unless the log differs from the program's history.
    */
   readonly chain: string;
+  /** As `chain`, but without the answer. */
+  readonly history: string;
 }
 
 /** An earlier answer in the request's history: consecutive messages of the assistant. */
@@ -65,6 +76,8 @@ export interface SentAnswer extends Fingerprints {
 interface Run {
   readonly isAnswer: boolean;
   readonly keys: string[];
+  /** Set if its first message is only the id of its audio. */
+  readonly audioId: string | undefined;
   end: number;
 }
 
@@ -97,6 +110,8 @@ interface CheckpointLookup {
 export class HistoryHasher {
   /** The answers to look up, newest first. */
   readonly answers: SentAnswer[] = [];
+  /** The fingerprint of the request's last message; undefined if that begins the answer. */
+  readonly question: string | undefined;
   readonly #scope: string;
   readonly #prompt: string;
   #history = createHash('sha256');
@@ -122,6 +137,7 @@ export class HistoryHasher {
       else this.#add(run.keys);
       if (lookup && run === settled) this.#saveCheckpoint(lookup, messages.length - run.end);
     }
+    this.question = this.#questionFingerprint(runs.at(-1));
     const [newest] = this.answers;
     if (newest?.end !== messages.length || runs.at(-1)?.keys.length !== 1) return;
     // A prefill must not match a stored answer to the same history, as a rewritten one would.
@@ -130,12 +146,24 @@ export class HistoryHasher {
     this.#prefill = { parts: messages.at(-1)?.parts ?? [], before };
   }
 
+  /** A digest of the system prompt. */
+  get prompt(): string {
+    return this.#prompt.slice(0, 2 * CHAIN_CHARS);
+  }
+
+  /** The `question` of an earlier request: the one that had the messages before index `end`. */
+  questionBefore(messages: readonly ItemMessage[], end: number): string | undefined {
+    return this.#questionFingerprint(runsOf(messages.slice(Math.max(0, end - 1), end), 0)[0]);
+  }
+
   /** The fingerprints of the model's answer to this request. It advances the hash: call it once. */
   answeredBy(messages: readonly ItemMessage[]): Fingerprints {
     const id = messages.at(-1)?.id;
     const keys = runsOf(messages, 0).flatMap((run) => run.keys);
     const own = this.#addAnswer(keys, id === undefined ? undefined : `${ITEM}${id}`);
     const [first] = messages;
+    const audio = first && audioId(first);
+    if (audio !== undefined) return { ...own, spoken: this.#fingerprint('spoken', audio) };
     if (this.#prefill === undefined || first === undefined) return own;
     const joined = messages.with(0, { ...first, parts: [...this.#prefill.parts, ...first.parts] });
     return {
@@ -178,8 +206,12 @@ export class HistoryHasher {
     cache.keep(this.#fingerprint(api, this.#prompt) + prefixes.label(length), checkpoint);
   }
 
-  #addSentAnswer({ keys, end }: Run): void {
-    const count = this.answers.unshift({ ...this.#addAnswer(keys), end });
+  #addSentAnswer({ keys, audioId: id, end }: Run): void {
+    const byId = id !== undefined && {
+      exact: this.#fingerprint('spoken', id),
+      isDistinctive: true,
+    };
+    const count = this.answers.unshift({ ...this.#addAnswer(keys), ...byId, end });
     if (count > NEWEST_MAX + 1) this.answers.splice(NEWEST_MAX, 1);
   }
 
@@ -194,7 +226,8 @@ export class HistoryHasher {
     keys: readonly string[],
     item = keys.findLast((key) => key.startsWith(ITEM)),
   ): Fingerprints {
-    const before = this.#isDistinctive ? this.#digest : item;
+    const history = this.#digest;
+    const before = this.#isDistinctive ? history : item;
     const beforeAnswer = before === undefined ? null : this.#fingerprint('asked', before);
     this.#add(keys);
     const chars = keys.reduce(
@@ -210,7 +243,13 @@ export class HistoryHasher {
       beforeAnswer,
       isDistinctive: this.#isDistinctive,
       chain: digest.slice(0, CHAIN_CHARS),
+      history: history.slice(0, CHAIN_CHARS),
     };
+  }
+
+  #questionFingerprint(run: Run | undefined): string | undefined {
+    const key = run?.isAnswer === false ? run.keys.at(-1) : undefined;
+    return key && this.#fingerprint('question', `${key.length} ${key.slice(0, QUESTION_CHARS)}`);
   }
 
   #answerOnlyFingerprint(): string | null {
@@ -242,7 +281,9 @@ export class HistoryHasher {
 
 /** The fingerprints as keys of the index. The store keeps three, so a prefill may displace `exact`. */
 export function indexKeysOf(fingerprints: Fingerprints): string[] {
-  const { exact, answerOnly, beforeAnswer, afterPrefill = null } = fingerprints;
+  const { exact, answerOnly, beforeAnswer, afterPrefill = null, spoken } = fingerprints;
+  if (spoken !== undefined)
+    return [spoken, answerOnly, exact, beforeAnswer].filter((key) => key !== null);
   return [answerOnly, beforeAnswer, afterPrefill, exact].filter((key) => key !== null);
 }
 
@@ -266,7 +307,7 @@ function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
       for (const key of keys) last.keys.push(key);
       last.end = from + index + 1;
     } else {
-      runs.push({ isAnswer, keys, end: from + index + 1 });
+      runs.push({ isAnswer, keys, audioId: bareAudioId(message), end: from + index + 1 });
     }
   }
   return runs;

@@ -34,10 +34,12 @@ import type { MarkHit, StoredMessage } from '../../service/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
+import { answerBefore, otherChoice } from '../plan/choices.ts';
 import { markCopied } from '../plan/copies.ts';
 import { markStored, planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
 import { promptOf, SEARCHED_MAX } from '../plan/log-changes.ts';
 import { keyedAnswer } from '../plan/retries.ts';
+import { bareAudioId, withTranscripts } from '../plan/spoken-answers.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import {
   anchorAtQuestion,
@@ -54,6 +56,7 @@ import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 import { detachedKeyOf, indexKeysOf, HistoryHasher } from './fingerprints.ts';
+import { lookUpWithChoices, withChoice } from './taken-choice.ts';
 
 /** The conversations of one scope are in every eighth group, so that a search asks only those. */
 const GROUP_STRIDE = 8;
@@ -66,6 +69,8 @@ const TRIES_MAX = 3;
 interface Anchored extends Found {
   readonly anchor: Anchor;
   readonly last: StoredMessage;
+  /** The request's answer, if it is another choice than `last`, which it then replaces. */
+  readonly choice?: SentMessage | undefined;
 }
 
 export class AppSearch {
@@ -110,9 +115,8 @@ export class AppSearch {
   /** Finds the conversation to which a side request, such as for a title, is billed. */
   async *#findForAside(): Findings {
     const { answers } = this.#hasher;
-    const match = await this.#confirmedMatch(
-      await this.#lookUp(answers.flatMap(indexKeysOf), 'linearizable'),
-    );
+    const hits = await this.#lookUpWithChoices(answers.flatMap(indexKeysOf));
+    const match = await this.#confirmedMatch(hits);
     const found = match && (await this.#read(match));
     if (found !== null) yield { kind: 'aside', ...found, isGuess: true };
   }
@@ -136,7 +140,7 @@ export class AppSearch {
 
     // Full lookup, by every fingerprint.
     const keys = [...answers.flatMap(indexKeysOf), ...answers.map(detachedKeyOf)];
-    const hits = await this.#lookUp(keys, 'linearizable');
+    const hits = await this.#lookUpWithChoices(keys);
     this.#hits = hits;
     const match = await this.#confirmedMatch(hits);
     yield* this.#appendTo(
@@ -157,7 +161,8 @@ export class AppSearch {
     if (!user_id) return;
     const search = new AppSearch(this.#running, { ...this.#app, scope: this.#app.anonymousScope });
     const keys = search.#hasher.answers.slice(0, 1).map(({ exact }) => exact);
-    const [hit, other] = await search.#lookUp(keys, 'linearizable');
+    const hits = await search.#lookUpWithChoices(keys);
+    const [hit, other] = hits.filter(({ mark }) => keys.includes(mark));
     if (!hit?.isLast || other !== undefined) return;
     const info = await this.#conversation(hit.context).info();
     if (info?.metadata['user_id'] || info?.retained?.['user_id'] || info?.shared) return;
@@ -206,6 +211,15 @@ export class AppSearch {
     return this.#running.parts.store.marks.find({ groups, marks: keys }, consistency);
   }
 
+  #lookUpWithChoices(keys: readonly string[]): Promise<MarkHit[]> {
+    return lookUpWithChoices(keys, {
+      hasher: this.#hasher,
+      messages: this.#messages,
+      lookUp: (all) => this.#lookUp(all, 'linearizable'),
+      conversationOf: (context) => this.#conversation(context),
+    });
+  }
+
   /** Rule 1: yields an append for each match that ends with its anchor, or a replay for a retry. */
   async *#appendTo(matches: readonly Candidate[], how?: Consistency): Findings {
     for (const match of matches) {
@@ -250,17 +264,31 @@ export class AppSearch {
    * Reads the log from the first anchor that has not been removed, and `before` older messages.
    * Null if there is no such anchor within SEARCHED_MAX messages of the end.
    */
-  async #read({ context, anchors }: Candidate, before = 0, how?: Consistency) {
+  async #read(
+    { context, anchors }: Candidate,
+    before = 0,
+    how?: Consistency,
+  ): Promise<Anchored | null> {
     const conversation = this.#conversation(context);
+    const promptLength = promptOf(this.#messages).length;
     const info = await conversation.info(how);
     if (info === null) return null;
     for (const hit of anchors) {
       const count = info.last_seq - hit.seq + 1;
       if (count < 1 || count > SEARCHED_MAX) continue;
       const isDetached = this.#hits.some(({ mark }) => mark === detachedKeyOf(hit.answer));
-      const older = isDetached ? NEAR_MESSAGES : before;
-      const log = await conversation.logEnd(count + older, promptOf(this.#messages).length);
-      const anchor = isDetached ? anchorAtQuestion(hit, log, this.#messages) : hit;
+      if (!isDetached) {
+        const log = await conversation.logEnd(count + before, promptLength);
+        const last = log.messages.find(({ seq }) => seq === hit.seq);
+        if (last === undefined) continue;
+        const choice = otherChoice(last, answerBefore(this.#messages, hit.answer.end));
+        // A choice that later messages follow was taken too, so it is not edited.
+        const mayEdit = last === log.messages.at(-1) && this.#call.rights.includes('write');
+        if (choice === undefined || mayEdit)
+          return { conversation, info, log, anchor: hit, last, choice };
+      }
+      const log = await conversation.logEnd(count + NEAR_MESSAGES, promptLength);
+      const anchor = anchorAtQuestion(hit, log, this.#messages);
       const last = log.messages.find(({ seq }) => seq === anchor?.seq);
       if (anchor && last) return { conversation, info, log, anchor, last };
     }
@@ -288,13 +316,14 @@ export class AppSearch {
   }
 
   #turnIn(found: Anchored, plan: AppPlan): PlannedTurn {
-    const { conversation, anchor, last } = found;
-    const previous = receiptOf(last);
+    const { conversation, anchor, last, choice } = found;
+    const taken = choice && withChoice(last, choice, anchor.answer);
+    const previous = receiptOf(taken ?? last);
     const hasHistory = previous?.chain === anchor.answer.chain;
     return {
       kind: 'turn',
       ...found,
-      plan,
+      plan: taken ? { ...plan, edits: [...plan.edits, { seq: last.seq, message: taken }] } : plan,
       messages: this.#messages,
       previous,
       own: { isExact: hasHistory && plan.hasPrompt, conversation },
@@ -324,9 +353,11 @@ export class AppSearch {
    * stored, detached from the history. The chat's next request repeats that exchange, and so adds
    * it to the original conversation.
    */
-  #newDetached(found: Anchored) {
+  async #newDetached(found: Anchored) {
     const { conversation, log, last } = found;
-    const messages = markStored(log, this.#requestIn(found));
+    const marked = markStored(log, this.#requestIn(found));
+    const spoken = marked.some(bareAudioId) ? await conversation.logEnd(2 * COPIED_MAX) : log;
+    const messages = withTranscripts(spoken.messages, marked);
     const metadata = { ...this.#app.metadata, root_context: rootOf(found) };
     if (messages.length <= COPIED_MAX) return this.#newConversation(messages, { metadata });
     const newest = this.#hasher.answers.find(({ end }) => end < messages.length);
@@ -396,12 +427,17 @@ export class AppSearch {
 
 /** A closure made in the class would keep all messages in memory while the model answers. */
 function fingerprinting(hasher: HistoryHasher, hasHistory: boolean): PlannedTurn['fingerprintsOf'] {
-  return (answer) => {
-    const own = hasher.answeredBy(answer);
-    return { marks: indexKeysOf(own), chain: hasHistory ? own.chain : undefined };
+  return ({ messages, choices }) => {
+    const own = hasher.answeredBy(messages);
+    const question = choices && hasher.question;
+    return {
+      marks: question === undefined ? indexKeysOf(own) : [question, ...indexKeysOf(own)],
+      chain: hasHistory ? own.chain : undefined,
+      asked: { history: own.history, prompt: hasher.prompt },
+    };
   };
 }
 
 function fingerprintingDetached(hasher: HistoryHasher): PlannedTurn['fingerprintsOf'] {
-  return (answer) => ({ marks: [detachedKeyOf(hasher.answeredBy(answer))] });
+  return ({ messages }) => ({ marks: [detachedKeyOf(hasher.answeredBy(messages))] });
 }

@@ -36,6 +36,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     mode,
     afterSeq: null,
     mayBranch: call.destination.kind !== 'named',
+    mayWrite: call.rights.includes('write'),
     digest: body.digest,
     key: keyOf(call),
     isRetry,
@@ -62,7 +63,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
       await fork(running, found, { id, atSeq: plan.atSeq });
       return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
     }
-    if ((plan.edits.length > 0 || plan.rewindTo !== null) && !call.rights.includes('write'))
+    if ((plan.edits.length > 0 || plan.rewindTo !== null) && !request.mayWrite)
       throw new ApiError('forbidden', 'Changing stored messages needs the right "write".');
     yield {
       kind: 'turn',

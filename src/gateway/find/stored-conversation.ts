@@ -25,6 +25,15 @@ const SHORT_PROMPT = 3;
 
 export const EMPTY_LOG: LogEnd = { prompt: [], messages: [], isWhole: true };
 
+/** For `catch`: null if a conversation that a search has proposed cannot be used. */
+export const nullIfGone = nullOn(
+  'context_not_found',
+  'context_purged',
+  'context_tombstoned',
+  'archive_unavailable',
+  'context_lost',
+);
+
 export class StoredConversation {
   readonly context: string;
   readonly #reads: ContextService['typed'];

@@ -21,6 +21,7 @@ import {
   newestQuestion,
   unanswered,
   without,
+  withoutPrefill,
 } from '../protocols/contents.ts';
 import type { OmissionMemory } from './memory.ts';
 import {
@@ -127,7 +128,7 @@ export class Omissions {
     if (this.#wasSentEarly) return true;
     const suspects = this.#suspectsIn(splitMessages(call.body.chosenJson));
     const mayHelp = this.#begunSearch().afterRefusal(refusal, suspects);
-    if (!mayHelp) memory.noteQuestion(this.#scope, this.#unanswered(), 'refused');
+    if (!mayHelp) memory.noteQuestion(this.#scope, this.#question(), 'refused');
     return mayHelp;
   }
 
@@ -157,10 +158,7 @@ export class Omissions {
   }
 
   #firstState(): SearchState {
-    const { values, wasDeclined } = this.#options.memory.failedAmong(
-      this.#scope,
-      this.#unanswered(),
-    );
+    const { values, wasDeclined } = this.#options.memory.failedAmong(this.#scope, this.#question());
     if (!wasDeclined) return this.#before;
     return {
       ...this.#before,
@@ -173,21 +171,26 @@ export class Omissions {
     return contentsOf(unanswered(this.#options.call.body.messages)).map(({ value }) => value);
   }
 
+  /** Those values without a prefill, which a fallback adds to a refused question: it is no further question. */
+  #question(): string[] {
+    const asked = withoutPrefill(unanswered(this.#options.call.body.messages));
+    return contentsOf(asked).map(({ value }) => value);
+  }
+
   #afterDecline(response: JsonObject): SearchState {
     if (this.#wasSentEarly) return this.#before;
     const { protocol, body } = this.#options.call;
-    const question = this.#unanswered();
-    this.#options.memory.noteQuestion(this.#scope, question, 'declined');
+    this.#options.memory.noteQuestion(this.#scope, this.#question(), 'declined');
     const parts = protocol.answerOf(response)?.messages.flatMap((message) => message.parts) ?? [];
     const words = parts.flatMap(({ text }) => (typeof text === 'string' ? text.trim() : []));
-    const turn = [...question, ...words].map(this.#sumOf);
+    const turn = [...this.#unanswered(), ...words].map(this.#sumOf);
     return this.#begunSearch().afterDecline(turn, this.#suspectsIn(splitMessages(body.chosenJson)));
   }
 
   #suspectsIn(chosen: MessageList): Suspect[] {
     // A window may join the question with older messages, so position cannot identify it.
     const asked = this.#unanswered();
-    const kept = this.#options.memory.failedAmong(this.#scope, asked).values;
+    const kept = this.#options.memory.failedAmong(this.#scope, this.#question()).values;
     const failed = new Set(kept);
     const values = new Set([newestQuestion(chosen), ...asked.slice(kept.length)]);
     const start = chosen.length - unanswered(chosen).length;

@@ -74,6 +74,8 @@ export interface Overlap {
   readonly known: number;
   /** The request's history is no unbroken part of the log. */
   readonly hasGap?: boolean;
+  /** The log also loses the messages that end it without an item, such as reasoning. */
+  readonly dropsRest?: boolean;
 }
 
 /**
@@ -99,6 +101,20 @@ export function overlapOfNew(log: readonly Item[], sent: readonly Item[]): Overl
     work -= found;
   }
   return { kept: log.length, known: 0 };
+}
+
+/**
+ * Overlap of a request that replaces the log's last answer. Null unless its first `count` items are
+ * those before that answer.
+ */
+export function overlapBeforeAnswer(
+  log: readonly Item[],
+  sent: readonly Item[],
+  count: number,
+): Overlap | null {
+  const from = log.findLastIndex(({ isAnswer }) => !isAnswer) + 1 - count;
+  if (from < 0 || matching(log, sent, from) < count) return null;
+  return { ...overlapFrom(log, sent, from), dropsRest: true };
 }
 
 /** Overlap of a request that begins at the log's item `from`. It ends at their first difference. */

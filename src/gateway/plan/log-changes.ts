@@ -13,11 +13,14 @@ import { invalid } from '../../base/validation.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
+import { answerBefore, otherChoice } from './choices.ts';
 import { copiesAmong, copyOf } from './copies.ts';
 import * as history from './history.ts';
 import { itemId, namedId } from './item-references.ts';
 import { earlierAnswer, type Attempt } from './retries.ts';
+import { withTranscripts } from './spoken-answers.ts';
 import { echoPlaces, receiptOf, type RepeatedFields } from '../end/receipt.ts';
+import { isRefusal } from '../protocols/openai.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 
 /** Most messages at a log's end that are searched for a request's history. */
@@ -41,6 +44,8 @@ export interface TurnRequest extends Attempt {
   readonly afterSeq: number | null;
   /** The request gets a fork if the log continues differently after `afterSeq`. */
   readonly mayBranch: boolean;
+  /** The caller has the right `write`. */
+  readonly mayWrite: boolean;
 }
 
 export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
@@ -76,7 +81,7 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   if (earlier !== undefined && receiptOf(earlier)?.isComplete === true)
     return { kind: 'replay', last: earlier };
   const log = withoutBrokenAnswer(stored, earlier);
-  const resolved = withReferencesResolved(log, request.messages);
+  const resolved = withReferencesResolved(log, withTranscripts(log.messages, request.messages));
   if ('kind' in resolved) return resolved;
   const { sent, isFilledIn } = resolved;
   const firstSeq = log.messages[0]?.seq ?? 0;
@@ -113,11 +118,15 @@ function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): L
 }
 
 /** Whether a program that always sends its history now sends none, as when it asks for a title. */
-export function isSideRequest(log: LogEnd, { messages, digest, isRetry }: TurnRequest): boolean {
+export function isSideRequest(log: LogEnd, request: TurnRequest): boolean {
+  const { messages, digest, isRetry } = request;
   if (messages.some((message) => history.itemsOf([message])[0]?.isAnswer)) return false;
   if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
   const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
-  return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
+  const stored = history.itemsOf(log.messages);
+  const repeat = overlapOfRepeat(log, { stored, sent }, request);
+  if (repeat !== null && repeat.kept === repeat.known) return false;
+  return stored.some(({ key }, i) => key !== sent[i]?.key);
 }
 
 interface Resolved {
@@ -169,6 +178,8 @@ interface Shared {
   /** The request has every message that the log keeps. */
   readonly hasAllKept: boolean;
   readonly hasGap: boolean;
+  /** The number of the request's first messages that are no part of its question. */
+  readonly answeredCount: number;
 }
 
 /** Compares log and request. Null if more of the log must be read first. */
@@ -179,17 +190,27 @@ function sharedMessages(
 ): Shared | null {
   const stored = history.itemsOf(log.messages);
   const sent = history.itemsOf(messages);
-  const overlap = overlapOf(log, { stored, sent }, request);
+  const choice = takenChoice(log, messages, sent);
+  const overlap = overlapOf(log, { stored, sent, choice }, request);
   if (overlap === null) return null;
   const { kept, known, hasGap = false } = overlap;
   const keptCount = (stored[kept - 1]?.owner ?? -1) + 1;
   const knownCount = (sent[known - 1]?.owner ?? -1) + 1;
   const hasAllKept = log.isWhole && kept === known;
-  if (kept < stored.length) return { keptCount, knownCount, hasAllKept, hasGap };
+  const answeredCount = Math.max(knownCount, choice + 1);
+  const shared = { keptCount, knownCount, hasAllKept, hasGap, answeredCount };
+  if (kept < stored.length || overlap.dropsRest === true) return shared;
   // Reasoning and hosted calls are no items of a history, and the log may end with them.
   const next = messages.slice(knownCount, sent[known]?.owner);
   const repeated = repeatedCount(log.messages.slice(keptCount), next);
-  return { keptCount: log.messages.length, knownCount: knownCount + repeated, hasAllKept, hasGap };
+  return { ...shared, keptCount: log.messages.length, knownCount: knownCount + repeated };
+}
+
+/** The index of the request's newest answer if it is another choice of the log's last; else -1. */
+function takenChoice(log: LogEnd, messages: readonly ItemMessage[], sent: Items['sent']): number {
+  const end = (sent.findLast(({ isAnswer }) => isAnswer)?.owner ?? -1) + 1;
+  const choice = otherChoice(log.messages.at(-1), answerBefore(messages, end));
+  return choice === undefined ? -1 : messages.indexOf(choice);
 }
 
 /** Counts the first messages of `sent` that are among `stored`. */
@@ -200,28 +221,60 @@ function repeatedCount(stored: readonly ItemMessage[], sent: readonly ItemMessag
   return firstNew === -1 ? sent.length : firstNew;
 }
 
+type Items = Record<'stored' | 'sent', readonly history.Item[]>;
+
 function overlapOf(
   log: LogEnd,
-  { stored, sent }: Record<'stored' | 'sent', readonly history.Item[]>,
-  { mode, afterSeq }: TurnRequest,
+  items: Items & { readonly choice: number },
+  request: TurnRequest,
 ): history.Overlap | null {
+  const { stored, sent } = items;
+  const { mode, afterSeq } = request;
   if (afterSeq !== null) {
     const from =
       stored.findLastIndex(({ owner }) => (log.messages[owner]?.seq ?? 0) <= afterSeq) + 1;
     return history.overlapFrom(stored, sent, from);
   }
+  if (mode === 'whole') return overlapOfHistory(log, items, request);
+  return overlapOfRepeat(log, items, request) ?? overlapOfHistory(log, items, request);
+}
+
+/**
+ * Overlap of a request that asks a refused question again, as with another model. Its answer replaces
+ * the refusal. Null for any other request.
+ */
+function overlapOfRepeat(log: LogEnd, { stored, sent }: Items, { mayWrite }: TurnRequest) {
+  const receipt = receiptOf(log.messages.at(-1));
+  if (receipt === undefined || !mayWrite) return null;
+  if (!isRefusal({ messages: log.messages.slice(-receipt.count), head: receipt.head })) return null;
+  const count = sent.findLastIndex(({ isAnswer }) => !isAnswer) + 1;
+  return count === 0 ? null : history.overlapBeforeAnswer(stored, sent, count);
+}
+
+function overlapOfHistory(
+  log: LogEnd,
+  { stored, sent, choice }: Items & { readonly choice: number },
+  { mode }: TurnRequest,
+): history.Overlap | null {
   const hasAnswer = sent.some(({ isAnswer }) => isAnswer);
   if (mode === 'new' || (mode === 'any' && !hasAnswer)) return history.overlapOfNew(stored, sent);
   // A program that has sent its whole history, and now sends no more, has gone back in it.
   const sentBefore = receiptOf(log.messages.findLast(receiptOf))?.history ?? 0;
   const isBack = (sent.at(-1)?.owner ?? 0) + 1 <= sentBefore;
-  const tail = mode === 'whole' ? null : history.overlapOfTail(stored, sent);
+  const tail = mode === 'whole' ? null : overlapOfTail({ stored, sent }, choice);
   if (tail !== null && !isBack) return tail;
   if (!isSearched(log)) return null;
   if (mode === 'any' && history.hasOnlyNew(stored, sent)) return { kept: stored.length, known: 0 };
   if (mode === 'whole' || (isBack && history.opensLog(stored, sent)))
     return history.overlapFrom(stored, sent, 0);
   return tail ?? history.overlapOfChanged(stored, sent);
+}
+
+/** As `history.overlapOfTail`, but the request's newest answer may be another choice of the log's last. */
+function overlapOfTail({ stored, sent }: Items, choice: number): history.Overlap | null {
+  if (choice === -1) return history.overlapOfTail(stored, sent);
+  const count = sent.findLastIndex(({ isAnswer, owner }) => !isAnswer && owner < choice) + 1;
+  return history.overlapBeforeAnswer(stored, sent, count) ?? history.overlapOfTail(stored, sent);
 }
 
 /** Whether the log was read as far as a search goes, less an incomplete answer that was dropped. */
@@ -248,7 +301,7 @@ function withSamePlaces(comparison: Comparison): WritePlan {
     rewindTo: removed.length === 0 ? null : lastKeptSeq(stored, keptCount),
     messages: added,
     copies: copiesAmong(removed, added),
-    questionCount: added.length,
+    questionCount: Math.min(added.length, messages.length - comparison.answeredCount),
     echo: echoPlaces(stored.messages.slice(0, keptCount)),
     wholeCount: hasAllKept && hasPrompt ? messages.length : null,
   };

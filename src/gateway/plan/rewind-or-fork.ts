@@ -11,6 +11,7 @@ import type { StoredMessage } from '../../service/index.ts';
 import { copiesAmong, markCopied } from './copies.ts';
 import { itemsOf, overlapFrom } from './history.ts';
 import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from './log-changes.ts';
+import { withTranscripts } from './spoken-answers.ts';
 import { echoPlaces } from '../end/receipt.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 
@@ -75,8 +76,9 @@ export function markStored(log: LogEnd, request: AnchoredRequest): readonly Sent
 /** Compares after the anchor: `removed` is only in the log, `added` only in the request. */
 export function overlapAfter(log: LogEnd, request: AnchoredRequest) {
   const later = log.messages.filter(({ seq }) => seq > request.seq);
-  const sent = request.messages.slice(request.end);
-  if (later.length === 0) return { keptSeq: request.seq, removed: later, added: sent };
+  const rest = request.messages.slice(request.end);
+  if (later.length === 0) return { keptSeq: request.seq, removed: later, added: rest };
+  const sent = withTranscripts(later, rest);
   const storedItems = itemsOf(later);
   const sentItems = itemsOf(sent);
   const { kept, known } = overlapFrom(storedItems, sentItems, 0);

@@ -1,4 +1,4 @@
-/** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
+/** OpenAI's Chat Completions in the gateway. */
 import { parseExact } from '../../base/exact-json.ts';
 import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
@@ -35,17 +35,19 @@ export const chatCompletions: Protocol = {
   validCut: ({ kept }) => withKnownCalls(kept),
   namesContext: false,
   ownOf: () => ({}),
-  accumulator: (request) => new ChatAccumulator(asksForUsage(request)),
+  accumulator(request) {
+    const choiceCount = Math.max(1, Number(request['n']) || 1);
+    return new ChatAccumulator({ showsUsage: asksForUsage(request), choiceCount });
+  },
   answerOf({ choices, ...head }) {
-    const { message, finish_reason } = firstChoice(choices);
-    if (!isObject(message)) return null;
-    const answer = { ...message, role: 'assistant' };
-    const stored = withSpelling({
-      ...messageOf({ ...answer, tool_call_id: null }),
-      spelt: isPlainMessage(answer) ? undefined : { for: FORMAT, message: answer, isAnswer: true },
-    });
-    if (finish_reason === 'content_filter' && stored.parts.length === 0) return null;
-    return { messages: [stored], head: { ...head, finish_reason } };
+    const answers = listIn(choices).map(asObject).flatMap(storedChoice);
+    const first = answers.find(({ message }) => message.parts.length > 0) ?? answers[0];
+    if (first === undefined) return null;
+    return {
+      messages: [first.message],
+      head: { ...head, finish_reason: first.finish_reason },
+      ...(answers.length > 1 && { choices: answers.map(({ message }) => message) }),
+    };
   },
   responseOf({ messages, head: { finish_reason, ...head } }) {
     const parts = messages.flatMap((stored) => stored.parts);
@@ -98,6 +100,18 @@ function messageOf(message: JsonObject): ItemMessage {
     role: role === 'function' ? 'tool' : String(role),
     parts: parts.map(({ json }) => typedPart(parseExact(json))),
   };
+}
+
+/** Empty if the choice is no answer. */
+function storedChoice({ message: given, finish_reason }: JsonObject) {
+  if (!isObject(given)) return [];
+  const answer = { ...given, role: 'assistant' };
+  const message = withSpelling({
+    ...messageOf({ ...answer, tool_call_id: null }),
+    spelt: isPlainMessage(answer) ? undefined : { for: FORMAT, message: answer, isAnswer: true },
+  });
+  const isFiltered = finish_reason === 'content_filter' && message.parts.length === 0;
+  return isFiltered ? [] : [{ message, finish_reason }];
 }
 
 function firstChoice(choices: unknown): JsonObject {

@@ -15,21 +15,33 @@ const GROWING =
 /** Members of a delta that describe the chunk, and are no part of the message. */
 const OF_CHUNK: readonly string[] = ['role', 'index', 'channel', 'token_id'];
 
+interface OpenChoice {
+  readonly message: Fields;
+  /** Some servers send the whole message so far, beside the deltas or in their place. */
+  whole: JsonObject;
+  finishReason: unknown;
+}
+
+interface ChatOptions {
+  readonly showsUsage: boolean;
+  /** The request's `n`. One choice may end before the next has begun. */
+  readonly choiceCount: number;
+}
+
 export class ChatAccumulator implements Accumulator {
   hasOutput = false;
-  readonly #showsUsage: boolean;
+  readonly #options: ChatOptions;
   readonly #head: Fields = {};
-  readonly #message: Fields = {};
-  /** Some servers send the whole message so far, beside the deltas or in their place. */
-  #whole: JsonObject = {};
-  #finishReason: unknown = null;
+  /** By their index. */
+  readonly #choices = new Map<number, OpenChoice>();
 
-  constructor(showsUsage: boolean) {
-    this.#showsUsage = showsUsage;
+  constructor(options: ChatOptions) {
+    this.#options = options;
   }
 
   get isComplete(): boolean {
-    return this.#finishReason !== null;
+    if (this.#choices.size < this.#options.choiceCount) return false;
+    return [...this.#choices.values()].every(({ finishReason }) => finishReason !== null);
   }
 
   add(chunk: JsonObject): JsonObject | null {
@@ -38,25 +50,41 @@ export class ChatAccumulator implements Accumulator {
     const all: Fields[] = Array.isArray(choices) ? choices.filter(isObject) : [];
     this.hasOutput ||= all.some(({ delta, message }) => hasValue([delta, message].map(ownFields)));
     for (const { index, delta, message, finish_reason: reason } of all) {
-      if (index) continue;
-      merge(this.#message, ownFields(delta));
-      if (message && hasValue(ownFields(message))) this.#whole = ownFields(message);
-      this.#finishReason ??= reason || null;
+      const choice = this.#choiceAt(Number(index) || 0);
+      merge(choice.message, ownFields(delta));
+      if (message && hasValue(ownFields(message))) choice.whole = ownFields(message);
+      choice.finishReason ??= reason || null;
     }
-    return all.length === 0 && usage && !this.#showsUsage ? null : chunk;
+    return all.length === 0 && usage && !this.#options.showsUsage ? null : chunk;
   }
 
   response(isComplete: boolean): JsonObject {
-    const message: Fields = { role: 'assistant', content: null, ...this.#message };
-    for (const [name, value] of Object.entries(this.#whole)) {
-      if (!hasValue(message[name])) message[name] = value;
-    }
-    const { tool_calls: calls, function_call: _, ...words } = message;
-    if (Array.isArray(calls)) message['tool_calls'] = calls.filter(isObject).map(withoutIndex);
-    const choice = { index: 0, message: isComplete ? message : words };
-    const choices = [{ ...choice, finish_reason: this.#finishReason }];
+    const indexes = this.#choices.size === 0 ? [0] : [...this.#choices.keys()];
+    const choices = indexes
+      .toSorted((a, b) => a - b)
+      .map((index) => ({ index, ...closed(this.#choices.get(index) ?? newChoice(), isComplete) }));
     return { ...this.#head, object: 'chat.completion', choices };
   }
+
+  #choiceAt(index: number): OpenChoice {
+    const choice = this.#choices.get(index) ?? newChoice();
+    this.#choices.set(index, choice);
+    return choice;
+  }
+}
+
+function newChoice(): OpenChoice {
+  return { message: {}, whole: {}, finishReason: null };
+}
+
+function closed(choice: OpenChoice, isComplete: boolean): JsonObject {
+  const message: Fields = { role: 'assistant', content: null, ...choice.message };
+  for (const [name, value] of Object.entries(choice.whole)) {
+    if (!hasValue(message[name])) message[name] = value;
+  }
+  const { tool_calls: calls, function_call: _, ...words } = message;
+  if (Array.isArray(calls)) message['tool_calls'] = calls.filter(isObject).map(withoutIndex);
+  return { message: isComplete ? message : words, finish_reason: choice.finishReason };
 }
 
 function ownFields(delta: unknown): JsonObject {

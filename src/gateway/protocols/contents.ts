@@ -71,6 +71,11 @@ export function unanswered(list: MessageList): MessageList {
   return list.slice(list.findLastIndex((message, i) => i < end && isAnswer(message)) + 1);
 }
 
+/** The messages without the first words of the next answer. */
+export function withoutPrefill(list: MessageList): MessageList {
+  return list.slice(0, list.findLastIndex((message) => !isAnswer(message)) + 1);
+}
+
 /** The last text of the user's newest message, which an agent's steps may follow. */
 export function newestQuestion(list: MessageList): string | undefined {
   const isResult = (block: unknown) => asObject(block)['type'] === 'tool_result';

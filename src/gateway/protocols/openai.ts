@@ -1,8 +1,8 @@
 /** The rules that OpenAI's APIs have in common. */
-import { asObject, isObject, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import { leastTokensIn } from '../../models/index.ts';
-import type { Protocol } from './protocol.ts';
+import type { Answer, Protocol } from './protocol.ts';
 
 /** A quotation mark within a string has a backslash, so only a member matches. */
 const UNCOUNTED = /"(?:file_url|file_id|file_data|video_url|input_audio)":/;
@@ -26,8 +26,9 @@ export const openai = {
     return { code: 'context_length_exceeded', message: `The model gave no answer: ${reason}.` };
   },
   hasOutput(response) {
-    const { role: _, ...said } = { role: '', ...firstChoice(response)?.message };
-    return [response['output'], ...Object.values(said)].some(hasValue);
+    const messages = listIn(response['choices']).map((choice) => asObject(choice)['message']);
+    const said = messages.map((message) => ({ ...asObject(message), role: '' }));
+    return hasValue([response['output'], said]);
   },
   userOf({ user, safety_identifier }) {
     const id = user === '' ? safety_identifier : (user ?? safety_identifier);
@@ -70,6 +71,13 @@ export function stopReasonOf(response: JsonObject): unknown {
     response['stop_reason'] ??
     asObject(response['incomplete_details'])['reason']
   );
+}
+
+/** Whether a model or its filter has refused to go on with an answer, in any of the three APIs. */
+export function isRefusal({ messages, head }: Answer): boolean {
+  const reason = head['finish_reason'] ?? stopReasonOf(head);
+  if (reason === 'refusal' || reason === 'content_filter') return true;
+  return messages.some(({ parts }) => parts.some(({ type }) => type === 'refusal'));
 }
 
 /** A deferred tool is not in the prompt until a search finds it. The usage then shows its size. */

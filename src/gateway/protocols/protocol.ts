@@ -20,6 +20,8 @@ export interface Answer {
   readonly head: JsonObject;
   /** Members that repeat the request, such as its tools. They take the place of those in `head`. */
   readonly echo?: JsonObject;
+  /** All choices, if there are several. `messages` has the first that is not empty. */
+  readonly choices?: readonly ItemMessage[];
 }
 
 /** Follows the events of one stream. */
@@ -28,7 +30,7 @@ export interface Accumulator {
   add(chunk: JsonObject): JsonObject | null;
   /** The model has written something. */
   readonly hasOutput: boolean;
-  /** The upstream has ended its answer. The program must not see that before the answer is stored. */
+  /** The upstream has ended every choice. The program must not see that before the answer is stored. */
   readonly isComplete: boolean;
   /** Of an incomplete answer, only the words: half a call would spoil every later request. */
   response(isComplete: boolean): JsonObject;

@@ -97,3 +97,15 @@ test('the first words do not wait for the store, and its failure ends the answer
   const { json } = await call(`${url}/v1/costs`, 'GET', undefined, headers);
   assert.partialDeepStrictEqual(json, { without_context: { calls: 1 } });
 });
+
+test('without the right write, another choice is continued in a fork', async () => {
+  const headers = await tokenFor({});
+  const choices = ['First', 'Second'].map((name) => ({ message: assistant(telling(name)) }));
+  model.next.push((seen) => void seen.out.end(JSON.stringify({ choices })));
+  const first = await post('choosing', { n: 2, messages: [user('Q')] }, headers);
+  const messages = [user('Q'), assistant(telling('Second')), user('R')];
+  const second = await post('choosing', { messages }, headers);
+  const [source, fork] = [first, second].map((each) => each.headers.get('fastpaca-context'));
+  const { json } = await call(`${url}/v1/contexts/${fork}`, 'GET', undefined, ROOT);
+  assert.partialDeepStrictEqual(json, { forked_from: { id: source, seq: 1 }, last_seq: 4 });
+});

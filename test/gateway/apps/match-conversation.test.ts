@@ -75,6 +75,7 @@ const answerOf = (n: number, isDistinctive = true): SentAnswer => ({
   beforeAnswer: `asked${n}`,
   isDistinctive,
   chain: '',
+  history: '',
   end: n,
 });
 /** `a:said2:4`: the context `a` has this mark at seq 4. With `!`, it ends there. */

@@ -112,7 +112,10 @@ test('Chat Completions: empty members and other choices replace nothing', () => 
     id: 'c',
     usage: { n: 1 },
     object: 'chat.completion',
-    ...choice({ index: 0, message, finish_reason: 'length' }),
+    choices: [
+      { index: 0, message, finish_reason: 'length' },
+      { index: 1, message: { role: 'assistant', content: 'B' }, finish_reason: 'stop' },
+    ],
   });
 });
 

@@ -11,6 +11,7 @@ import {
   type TurnRequest,
   type WritePlan,
 } from '../../../src/gateway/plan/log-changes.ts';
+import { recordOfChoices } from '../../../src/gateway/plan/choices.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { withReceipt } from '../../../src/gateway/end/receipt.ts';
 import type { ItemMessage } from '../../../src/providers/index.ts';
@@ -38,6 +39,7 @@ function messageOf(text: string): ItemMessage {
 /**
  * `A1:r` is the answer to the request `r`, with the key `r`; `A1:r?` broke off, and `A1:r!` answered a retry.
  * `A1:r#3` answered a whole history of three messages. `&A1` refers to that item.
+ * `A1:refused` ended with a refusal, and `A1:several` had the other choice `A1b`.
  */
 function messagesOf(words: string): ItemMessage[] {
   return (words.match(/\S+/g) ?? []).flatMap((word) => {
@@ -47,8 +49,10 @@ function messagesOf(words: string): ItemMessage[] {
     const message = messageOf(text);
     if (request === undefined) return [message];
     return withReceipt(
-      { messages: [message], head: {} },
+      { messages: [message], head: { stop_reason: request === 'refused' ? 'refusal' : null } },
       {
+        choices:
+          request === 'several' ? recordOfChoices([message, messageOf(`${text}b`)]) : undefined,
         request,
         key: request,
         history: history ? Number(history) : undefined,
@@ -78,6 +82,7 @@ function requestOf(words: string, more: Partial<TurnRequest>): TurnRequest {
     mode: 'any',
     afterSeq: null,
     mayBranch: false,
+    mayWrite: true,
     digest: 'r',
     key: undefined,
     isRetry: false,
@@ -167,6 +172,17 @@ const TABLE: readonly [
   ],
   ['the same words from two programs at once', 'Q1 A1:r', 'Q1', '| Q1', { arrivalSeq: 1 }],
   ['a new turn after half an answer', 'Q1 A1:r?', 'Q2', '| Q2'],
+  ['a refused question again', 'Q1 A1 Q2 A2:refused', 'Q2', 'rewind to 3, |'],
+  ['the same among new messages', 'Q1 A1 Q2 A2:refused', 'Q2', 'rewind to 3, |', NEW],
+  ['the same without the right write', 'Q1 A1:refused', 'Q1', '| Q1', { mayWrite: false }],
+  ['the same with the refused words', 'Q1 A1 Q2 A2:refused', 'Q2 A2', '|'],
+  ['the same with the words of two', 'Q1 A1 Q2 A2 A3:refused', 'Q2 A23', 'rewind to 3, | A23'],
+  ['a refused result again', 'Q1 C1 R1 A1:refused', 'R1', 'rewind to 3, |'],
+  ['another question after a refusal', 'Q1 A1:refused', 'Q2', '| Q2'],
+  ['another choice', 'Q1 A1:several', 'Q1 A1b Q2', 'rewind to 1, A1b | Q2 (whole)'],
+  ['another choice in the last turns', 'Q1 A1 Q2 A2:several', 'Q2 A2b Q3', 'rewind to 3, A2b | Q3'],
+  ['another choice without its question', 'Q1 A1 Q2 A2:several', 'A2b Q3', 'rewind to 3, A2b | Q3'],
+  ['an older answer like a choice', 'Q1 A2b Q2 A2:several', 'Q1 A2b Q2', 'rewind to 3, | (whole)'],
   ['a reference to an item', 'Q1 A1', 'Q1 &A1 Q2', '| Q2 (whole)'],
   ['a reference that repeats an item', 'Q1 A1 Q2 A2', '&A1 Q3', '| A1=2 Q3', { mode: 'new' }],
   ['a reference to an unread item', '… Q5 A5', '&A1 Q6', 'read more'],
@@ -343,8 +359,9 @@ test('a request without an answer is a side request, unless it opens or repeats 
       isSide('Q1 A1:r', 'Q7', retry('s')),
       isSide('S Q1', 'S Q1'),
       isSide('Q1 A1', 'Q8 A8 Q9'),
+      isSide('Q1 A1:refused', 'Q1'),
     ],
-    [true, false, false, false, false, true, true, false, false],
+    [true, false, false, false, false, true, true, false, false, false],
   );
 });
 
