@@ -7,11 +7,12 @@ import type { Client } from 'pg';
 import { AUTHORS_SCHEMA } from './facts/authors.ts';
 import { FACTS_SCHEMA } from './facts/schema.ts';
 import { LABELLED_VIEWS, SWITCH_VIEWS } from './facts/views.ts';
+import { foldingFunction } from './folding.ts';
 import { IMAGES_SCHEMA } from './images/schema.ts';
 import { CALL_CHARGES, CALL_SOURCES, CALLS_SCHEMA } from './model-calls.ts';
 import { POSITIONS_SCHEMA } from './positions/schema.ts';
 import { ArchiveSetupError, type Queryable } from './postgres.ts';
-import { COMPRESSED_WORDS, LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
+import { COMPRESSED_WORDS, FOLDED_WORDS, LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
 import { VIEWS } from './views.ts';
 
 /** Arbitrary number that no other program is likely to lock. */
@@ -99,11 +100,12 @@ ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
 /** The index + 1 is the schema version. Views that SWITCH_VIEWS creates are left out; version 3 changed only those. */
-export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA];
+export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA, FOLDED_WORDS];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 /** The schema at which a rolling upgrade begins. Its views serve until facts/backfill.ts switches them. */
 const ROLLING_SCHEMA = 7;
+const FOLDING_SCHEMA = MIGRATIONS.indexOf(FOLDED_WORDS) + 1;
 
 /**
  * Migrates the schema, or checks its version, and claims the archive for the cluster. An advisory lock serializes nodes
@@ -135,6 +137,8 @@ export async function hasArchive(client: Queryable): Promise<boolean> {
 async function migrate(client: Client): Promise<void> {
   await client.query('CREATE TABLE IF NOT EXISTS fastpaca_migrations (version integer PRIMARY KEY, applied_at timestamptz NOT NULL DEFAULT now())');
   const found = await schemaVersion(client);
+  // Before the migrations, which hold locks.
+  if (found < FOLDING_SCHEMA) await client.query(foldingFunction());
   for (let version = found; version < SCHEMA_VERSION; version++) {
     await client.query(MIGRATIONS[version] ?? '');
     await client.query('INSERT INTO fastpaca_migrations (version) VALUES ($1)', [version + 1]);

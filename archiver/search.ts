@@ -2,12 +2,14 @@
  * Full text of archived messages. A flush only lists what it wrote, in `fastpaca_unindexed`; the words are indexed afterwards, over
  * connections of their own, so that neither flushes nor reads wait for the index or for searches.
  *
- * Text is split into plain words, the same way for messages and queries. Characters of languages without spaces are words of
+ * Text is folded (folding.ts) and split into plain words, the same way for messages and queries. Characters of languages without spaces are words of
  * their own, and a run of them is a phrase. This needs no extension and works in every locale.
  */
 import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { APP_FIELD } from '../src/contexts/records/index.ts';
+import { firstOffset } from '../src/messages/phrases.ts';
 import { IS_BRANCH } from './facts/labels.ts';
+import { grantToWriters, WRITES_FACTS } from './facts/schema.ts';
 import type { ArchiveOptions } from './options.ts';
 import { StaleProof } from './positions/ports.ts';
 import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText, type Queryable } from './postgres.ts';
@@ -80,15 +82,53 @@ BEGIN
 EXCEPTION WHEN feature_not_supported THEN NULL;
 END $$`;
 
+/** As JSON escapes a character, without U+0000 and halves of pairs, which Postgres refuses. */
+const ESCAPE = String.raw`\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}|\\u(?!0000|[dD][89a-fA-F])[0-9a-fA-F]{4}`;
+/**
+ * Migration 12: words are folded. Nodes of the previous release call the same functions, so they index and search alike.
+ * It reads and locks no table of messages: LIST_OUTDATED finds the words to be indexed again.
+ */
+export const FOLDED_WORDS = String.raw`
+CREATE FUNCTION fastpaca_unescaped(content text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE AS $$
+DECLARE
+  -- In other texts, \n may be part of a path.
+  is_json boolean := left(content, 1) IN ('{', '[', '"');
+BEGIN
+  IF strpos(content, '\u') = 0 AND NOT (is_json AND strpos(content, '\') > 0) THEN RETURN content; END IF;
+  RETURN (
+    SELECT string_agg(CASE WHEN piece[1] ^@ '\u' AND length(piece[1]) > 2 OR is_json AND piece[1] IN ('\n', '\r', '\t')
+      THEN ('"' || piece[1] || '"')::jsonb #>> '{}' ELSE piece[1] END, '')
+    FROM regexp_matches(content, '${ESCAPE}|\\.?|[^\\]+', 'g') AS piece);
+END $$;
+COMMENT ON FUNCTION fastpaca_unescaped IS 'Without the escapes of JSON that hide words, as in the output of tools';
+
+CREATE OR REPLACE FUNCTION fastpaca_spaced(content text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE AS $$
+BEGIN
+  content := fastpaca_folded(fastpaca_unescaped(left(content, ${TEXT_MAX})));
+  IF octet_length(content) > length(content) THEN
+    content := regexp_replace(regexp_replace(content, '[\u2000-\u206f\u3000-\u303f]', ' ', 'g'), '[${UNSPACED}]', ' \& ', 'g');
+  END IF;
+  RETURN translate(content, '${JOINING}', '${' '.repeat(JOINING.length)}');
+END $$;
+
+CREATE TABLE fastpaca_unchecked_words (
+  only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+  context_id text COLLATE "C" NOT NULL DEFAULT '',
+  seq bigint NOT NULL DEFAULT 0
+);
+INSERT INTO fastpaca_unchecked_words (only_row) SELECT true WHERE EXISTS (SELECT FROM contexts);
+COMMENT ON TABLE fastpaca_unchecked_words IS 'The words of later messages may be indexed by a former rule. Empty once none are';
+${grantToWriters('fastpaca_unchecked_words')}`;
+
 /** Messages in one row of `fastpaca_unindexed`, at most. */
 const RANGE_MESSAGES = 256;
 /** Part of the statement of a flush; `inserted` are its messages. */
 export const LIST_UNINDEXED = `
   INSERT INTO fastpaca_unindexed (context_id, from_seq, to_seq) SELECT context_id, min(seq), max(seq) FROM inserted GROUP BY context_id, seq / ${RANGE_MESSAGES}`;
 
-/** Bounds of one step. Most ranges have a few messages. */
+/** Bounds of one step. Most ranges have a few messages, and a step of long texts must end within its time limit. */
 const STEP_RANGES = 128;
-const STEP_MESSAGES = 2048;
+const STEP_MESSAGES = 512;
 /**
  * Deletes the ranges that it indexes. It locks the messages, so that the words of one that is erased meanwhile do not stay. Nodes work side by side, each on ranges that no other has taken.
  */
@@ -112,7 +152,29 @@ WITH taken AS (
   SELECT context_id, seq, to_tsvector('simple', fastpaca_spaced(content)) FROM texts WHERE content IS NOT NULL
   ON CONFLICT (context_id, seq) DO UPDATE SET words = excluded.words
 )
-SELECT count(*)::int AS ranges FROM taken`;
+SELECT count(*)::int AS ranges, EXISTS (SELECT FROM fastpaca_unchecked_words) AS "hasUnchecked" FROM taken`;
+
+/** Messages that one step checks. New ones wait for it. */
+const CHECKED_MESSAGES = 256;
+/** Lists the next messages whose words are outdated. Their facts are not. No row: nothing is left, or another node is at work. */
+const LIST_OUTDATED = `
+WITH place AS (
+  SELECT context_id, seq FROM fastpaca_unchecked_words FOR UPDATE SKIP LOCKED
+), page AS (
+  SELECT w.* FROM place p, LATERAL (
+    SELECT context_id, seq, words FROM message_words WHERE (context_id, seq) > (p.context_id, p.seq) ORDER BY context_id, seq LIMIT ${CHECKED_MESSAGES}) AS w
+), listed AS (
+  INSERT INTO fastpaca_unindexed (context_id, from_seq, to_seq)
+  SELECT context_id, seq, seq FROM page w
+  WHERE words <> (SELECT to_tsvector('simple', fastpaca_spaced(fastpaca_texts(parts))) FROM messages WHERE context_id = w.context_id AND seq = w.seq)
+    AND set_config('${WRITES_FACTS}', 'on', true) = 'on'
+), moved AS (
+  UPDATE fastpaca_unchecked_words SET context_id = last.context_id, seq = last.seq
+  FROM (SELECT context_id, seq FROM page ORDER BY context_id DESC, seq DESC LIMIT 1) AS last
+), ended AS (
+  DELETE FROM fastpaca_unchecked_words WHERE EXISTS (TABLE place) AND NOT EXISTS (TABLE page)
+)
+SELECT FROM place`;
 
 /** Indexed messages of a prefix that a search reads one by one. With more, the planner chooses. */
 export const SCANNED_MAX = 20_000;
@@ -135,7 +197,7 @@ const HAS_FIELD_OR_APP = `${HAS_FIELD} OR f.key = '${APP_FIELD}' AND fastpaca_st
 const EXACT_FLOATS = `set_config('extra_float_digits', '3', true) IS NOT NULL`;
 const find = (hasMetadata: string, rows = ALL_ROWS): string => `
 SELECT context_id AS context, seq::float8 AS seq, score, round(extract(epoch FROM inserted_at) * 1000)::float8 AS "insertedAt",
-  substr(content, greatest(1, (SELECT coalesce(min(nullif(strpos(lower(content), lower(phrase)), 0)), 1) FROM unnest($1::text[]) AS phrase) - ${SNIPPET_BEFORE}), ${SNIPPET_LENGTH}) AS snippet
+  coalesce(fastpaca_unescaped(content), '') AS snippet
 FROM (
   SELECT page.*, left(fastpaca_texts(parts), ${TEXT_MAX}) AS content FROM (
     SELECT m.context_id, m.seq, m.inserted_at, m.parts, ts_rank(w.words, fastpaca_query($1))::float8 AS score
@@ -236,7 +298,7 @@ export class ArchiveSearch {
       const planned = isCommon ? plans.byContexts : plans.byWords;
       const { rows } = await this.pool.query<SearchHit>(isSmall ? plans.inPrefix : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
-      return rows;
+      return rows.map((hit) => ({ ...hit, snippet: snippetOf(hit.snippet, phrases) }));
     } catch (error) {
       if (error instanceof ApiError || error instanceof ArchiveSetupError) {
         this.breaker.succeeded();
@@ -266,8 +328,10 @@ export class ArchiveSearch {
 
   private async indexAll(): Promise<void> {
     try {
-      for (let ranges = 1; ranges > 0 && !this.isClosed; ) ranges = (await this.indexer.query<{ ranges: number }>(INDEX_STEP)).rows[0]?.ranges ?? 0;
-      this.failures = { count: 0, reason: '' };
+      for (let hasMore = true; hasMore && !this.isClosed; ) {
+        hasMore = await this.indexRound();
+        this.failures = { count: 0, reason: '' };
+      }
     } catch (error) {
       if (this.isClosed || error instanceof StaleProof) return;
       this.failures = { count: this.failures.count + 1, reason: publicText(error) };
@@ -275,4 +339,21 @@ export class ArchiveSearch {
       this.log.warn({ type: 'archive_index_failed', reason: errorText(error) }, 'messages could not be indexed for searches, will retry');
     }
   }
+
+  /** Indexes all that is listed, then lists some outdated words. False if there is nothing more to do for now. */
+  private async indexRound(): Promise<boolean> {
+    while (!this.isClosed) {
+      const [step] = (await this.indexer.query<{ ranges: number; hasUnchecked: boolean }>(INDEX_STEP)).rows;
+      if (step === undefined) break;
+      if (step.ranges === 0) return step.hasUnchecked && (await this.indexer.query(LIST_OUTDATED)).rows.length > 0;
+    }
+    return false;
+  }
+}
+
+/** The text around the first match. Lengths are in code points, each of which has up to two units. */
+function snippetOf(text: string, phrases: readonly string[]): string {
+  const at = firstOffset(text, phrases);
+  const before = Array.from(text.slice(Math.max(0, at - 2 * SNIPPET_BEFORE), at)).slice(-SNIPPET_BEFORE);
+  return [...before, ...text.slice(at, at + 2 * SNIPPET_LENGTH)].slice(0, SNIPPET_LENGTH).join('');
 }

@@ -87,7 +87,7 @@ BEGIN
   END LOOP;
 
   -- Text functions for searches. They read no table.
-  FOREACH routine IN ARRAY ARRAY['fastpaca_texts', 'fastpaca_spaced', 'fastpaca_query'] LOOP
+  FOREACH routine IN ARRAY ARRAY['fastpaca_texts', 'fastpaca_unescaped', 'fastpaca_folded', 'fastpaca_spaced', 'fastpaca_query'] LOOP
     definition := pg_get_functiondef(format('%s.%I', archive, routine)::regproc);
     PERFORM set_config('search_path', quote_ident(target), true);
     EXECUTE overlay(definition PLACING quote_ident(target)

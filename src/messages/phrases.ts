@@ -1,8 +1,9 @@
 /**
- * Matching of phrases for `find`, the recent search, `why` and the console. A phrase is literal and
- * lies within one text. Case and Unicode composition are ignored; accents and white space count.
+ * Matching of phrases for `find`, the recent search, `why`, snippets and the console. A phrase is
+ * literal and lies within one text. Case and encoding are ignored; accents and white space count.
  */
-import { composed, textsOf } from './message-texts.ts';
+import { folded, foldingEnd } from './folding.ts';
+import { textsOf } from './message-texts.ts';
 
 /** Characters that are folded at a time to locate a match, coarsely and then exactly. */
 const STRIDES = [4096, 64, 1];
@@ -19,19 +20,28 @@ export function phrasesIn(query: string): string[] {
     .filter((phrase) => /[\p{L}\p{N}]/u.test(phrase));
 }
 
-/** Finds the first match in a text that is `composed`, as those of `textsOf` are. */
+/** Finds the first match in a text. */
 export function matcherOf(phrase: string): (text: string) => Match | null {
-  const wanted = folded(composed(phrase));
+  const wanted = folded(phrase);
   return (text) => {
-    const at = folded(text).indexOf(wanted);
+    // A phrase of invisible characters only is searched as it is.
+    const at = wanted === '' ? text.indexOf(phrase) : folded(text).indexOf(wanted);
     if (at === -1) return null;
+    if (wanted === '') return { start: at, end: at + phrase.length };
     const last = unfoldedOffset(text, at + wanted.length - 1);
-    return { start: unfoldedOffset(text, at), end: last + 1 };
+    return { start: unfoldedOffset(text, at), end: foldingEnd(text, last + 1) };
   };
 }
 
 export function hasPhrase(text: string, phrase: string): boolean {
-  return folded(composed(text)).includes(folded(composed(phrase)));
+  return folded(text).includes(folded(phrase));
+}
+
+/** The offset of the first match of any phrase; 0 without one. */
+export function firstOffset(text: string, phrases: readonly string[]): number {
+  const searched = folded(text);
+  const found = phrases.map((phrase) => searched.indexOf(folded(phrase))).filter((at) => at >= 0);
+  return found.length === 0 ? 0 : unfoldedOffset(text, Math.min(...found));
 }
 
 /** The first text of the parts that has the phrase. */
@@ -40,20 +50,17 @@ export function textWith(parts: readonly unknown[], phrase: string): string | un
   return textsOf(parts).find(({ text }) => match(text) !== null)?.text;
 }
 
-/** Both conversions together equate ß, ẞ and ss, the Greek sigmas, and the Turkish forms of i. */
-function folded(text: string): string {
-  return text.replaceAll('İ', 'i').toLowerCase().toUpperCase();
-}
-
-/** Folding makes some characters longer. */
+/** Folding changes the length of some characters. */
 function unfoldedOffset(text: string, foldedOffset: number): number {
   let offset = 0;
   let left = foldedOffset;
   for (const stride of STRIDES) {
-    for (; offset < text.length; offset += stride) {
-      const { length } = folded(text.slice(offset, offset + stride));
+    while (offset < text.length) {
+      const end = foldingEnd(text, offset + stride);
+      const { length } = folded(text.slice(offset, end));
       if (length > left) break;
       left -= length;
+      offset = end;
     }
   }
   return offset;

@@ -3,6 +3,7 @@
  * a term are stemmed: splitting and stemming all of them is expensive.
  */
 import { ApiError } from '../base/errors.ts';
+import { INVISIBLE, visible } from '../messages/folding.ts';
 import { basesOf, BY_SCRIPT, ENGLISH, isEnglish, LATIN, UNSPACED_STOPS } from './languages.ts';
 import type { Language } from './languages.ts';
 
@@ -20,6 +21,8 @@ const ANY_LETTER = String.raw`[\p{L}\p{N}\p{M}]`;
 // Some accents belong to these scripts too.
 const LETTER = String.raw`[[${ANY_LETTER}--${UNSPACED}]\u0300-\u036f]`;
 const WORDS = new RegExp(`${LETTER}+`, 'gv');
+/** Words before folding. */
+const SPELLED_WORDS = new RegExp(`${LETTER}+(?:(?:${INVISIBLE})+${LETTER}+)*`, 'gv');
 /** Captures the word around a position, as a stem may follow a prefix. */
 const WORD_AT = new RegExp(`${LETTER}+(?<=(${LETTER}+))`, 'vy');
 const UNSPACED_RUNS = new RegExp(`[[${ANY_LETTER}&&${UNSPACED}]--[\\u0300-\\u036f]]+`, 'gv');
@@ -134,7 +137,7 @@ export class Terms {
   spelledIn(text: string): string[] {
     const found = new Set(this.in(text));
     const matches = (word: string): boolean => this.in(word, true).some((term) => found.has(term));
-    const words = new Set([...(text.match(WORDS) ?? []), ...(text.match(GROUPED) ?? [])]);
+    const words = new Set([...(text.match(SPELLED_WORDS) ?? []), ...(text.match(GROUPED) ?? [])]);
     const composed = folded(text, 'NFKC');
     const runs = this.#runs.flat().filter((run) => composed.includes(run));
     return [...[...words].filter(matches), ...runs];
@@ -304,7 +307,7 @@ function stemOf(word: string, { stem }: Language): string {
 function folded(text: string, form: 'NFKC' | 'NFKD'): string {
   if (Buffer.byteLength(text) === text.length) return text.toLowerCase();
   // Normalising takes quadratic time for a long run of accents.
-  const bounded = text.replace(/([\p{M}\uff9e\uff9f]{8})[\p{M}\uff9e\uff9f]+/gu, '$1');
+  const bounded = visible(text).replace(/([\p{M}\uff9e\uff9f]{8})[\p{M}\uff9e\uff9f]+/gu, '$1');
   const lower = bounded.replaceAll('İ', 'i').normalize(form).toLowerCase();
   return lower.replace(/[ßłøđı]/g, (letter) => LETTERS[letter] ?? letter);
 }

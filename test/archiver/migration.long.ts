@@ -6,13 +6,14 @@ import { test } from 'node:test';
 import pg, { type Client } from 'pg';
 import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
-import type { ArchiveSearch } from '../../archiver/search.ts';
+import { ArchiveSearch } from '../../archiver/search.ts';
 import { CALL_FORMAT } from '../../src/contexts/index.ts';
 import { openAccess } from '../support/archive-access.ts';
 import { until } from '../support/processes.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { type TestDatabase } from '../support/postgres.ts';
+import { SPELLINGS } from '../support/spellings.ts';
 import { openTables, sliceOf } from './tables.ts';
 
 type Archiver = typeof import('../../archiver/migrations.ts') &
@@ -24,6 +25,8 @@ type Archiver = typeof import('../../archiver/migrations.ts') &
 const OPTIONS = { migrate: true, clusterId: 'c' };
 /** The last release whose archive has no tables of calls, tools and labels. */
 const BEFORE_FACTS = RELEASES[7];
+/** The last release that indexes words as they are encoded. */
+const BEFORE_FOLDING = RELEASES[8];
 const INCOMPLETE = /this view is incomplete/;
 const RELATIONS = [
   'contexts',
@@ -69,10 +72,10 @@ async function resultsOf(database: TestDatabase, client: Client, released?: Arch
       after: null,
       limit: 100,
     });
-    // Without the columns that were added since.
+    // Without the columns that were added since, and the words, which are folded anew.
     const rows = [];
     for (const name of RELATIONS) {
-      const sql = `SELECT to_jsonb(r) - 'incarnation' - 'is_copy' - 'erased_image' - 'author' FROM ${name} r ORDER BY 1`;
+      const sql = `SELECT to_jsonb(r) - 'incarnation' - 'is_copy' - 'erased_image' - 'author' - 'words' FROM ${name} r ORDER BY 1`;
       rows.push((await client.query(sql)).rows);
     }
     return { found, rows };
@@ -183,4 +186,56 @@ test('a message that is erased while the backfill reads it gets no facts', async
   });
   await fill(client);
   assert.deepEqual(await database.query('TABLE fastpaca_tools'), []);
+});
+
+test('old words are folded in steps, by nodes that do not own the archive, while the previous release writes', async (t) => {
+  const released = await archiverOf(BEFORE_FOLDING);
+  const { database, client } = await openTables('c', released.prepareArchive);
+  const options = { log: new KeptLog(), random: () => 0.5 };
+  const old = new released.ArchiveSearch({ ...options, config: { postgresUrl: database.url } });
+  const isEmpty = async (table: string) => (await database.query(`TABLE ${table}`)).length === 0;
+  const writeAsReleased = async (context: string, texts: readonly string[]) => {
+    const source = new MemoryBacklog();
+    source.create(context);
+    for (const text of texts) source.append(context, { partsText: JSON.stringify([{ text }]) });
+    await released.writeBatch(client, [sliceOf(source, context)]);
+    await until('the index', () => old.index() === null && isEmpty('fastpaca_unindexed'));
+  };
+  const finders = async (search: ArchiveSearch, word: string) => {
+    const hits = await search.find({
+      phrases: [word],
+      prefix: '',
+      metadata: [],
+      after: null,
+      limit: 9,
+    });
+    return hits.map(({ context }) => context).sort();
+  };
+  t.after(() => old.close());
+  const words = SPELLINGS.map(([stored]) => stored);
+  await writeAsReleased('before', [...Array<string>(600).fill('plain'), ...words]);
+  assert.deepEqual(await finders(old, 'certificate'), []);
+  const plainRows = `SELECT xmin::text FROM message_words WHERE words = 'plain:1' ORDER BY seq`;
+  const untouched = await database.query(plainRows);
+
+  const [{ schema }] = (await client.query('SELECT current_schema() AS schema')).rows;
+  await client.query(
+    `GRANT USAGE ON SCHEMA ${schema} TO pg_monitor; GRANT ALL ON ALL TABLES IN SCHEMA ${schema} TO pg_monitor`,
+  );
+  await prepareArchive(client, OPTIONS);
+  await writeAsReleased('during', words);
+  assert.deepEqual(await finders(old, 'certificate'), ['during']);
+  await client.query('SET ROLE pg_monitor');
+  const isUpToDate = async () => true;
+  const search = new ArchiveSearch({ ...options, pool: client, indexer: client, isUpToDate });
+  search.index();
+  await until('the old words', () => isEmpty('fastpaca_unchecked_words'));
+  await search.close();
+
+  for (const [, typed] of SPELLINGS) {
+    for (const node of [search, old])
+      assert.deepEqual(await finders(node, typed), ['before', 'during'], typed);
+  }
+  assert.deepEqual(await database.query(plainRows), untouched);
+  assert.ok(await isEmpty('fastpaca_unfilled'), 'no view has become incomplete');
 });

@@ -19,6 +19,7 @@ test('a change of the schema needs a new migration', () => {
       'a0c106c2',
       'b62fb15d',
       'e64205e2',
+      'd543ea53',
       '51edaa6d',
     ],
   );

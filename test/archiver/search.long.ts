@@ -8,6 +8,7 @@ import { Search } from '../../src/search/search.ts';
 import { openAccess } from '../support/archive-access.ts';
 import { until } from '../support/processes.ts';
 import { MemoryBacklog } from '../support/memory-archive.ts';
+import { SPELLINGS } from '../support/spellings.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
 import { openTables, sliceOf } from './tables.ts';
 
@@ -97,6 +98,23 @@ describe('a search', () => {
     assert.deepEqual(placesOf(await find({ phrases: ['京'] })), ['unspaced 1', 'unspaced 2']);
     assert.deepEqual(placesOf(await find({ phrases: ['กาแฟ'] })), ['unspaced 3']);
     assert.deepEqual(placesOf(await find({ phrases: ['café'] })), ['unspaced 4']);
+  });
+
+  test('finds a word in each of its encodings, and shows it as it is written', async () => {
+    const filler = 'ﬁ😀 '.repeat(100);
+    for (const [i, spellings] of SPELLINGS.entries()) {
+      await archive(`spelled-${i}`, spellings.map((word) => [part(`${filler}«${word}»`)]));
+      const snippets = spellings.map((word) => `${[...filler].slice(-59).join('')}«${word}»`);
+      for (const word of spellings) assert.deepEqual((await find({ phrases: [word], prefix: `spelled-${i}` })).map(({ snippet }) => snippet).sort(), snippets.toSorted(), word);
+    }
+    assert.deepEqual(await find({ phrases: ['Schroder'] }), []);
+  });
+
+  test('finds words behind the escapes of JSON, and takes escapes that are none', async () => {
+    const outputs = [String.raw`{"to":"K\u00f6ln\nDeutz \ud840\udc0b"}`, String.raw`C:\nuthatch \u0000 \ud83d \u12 \\u00f6`];
+    await archive('escaped', outputs.map((output) => [{ type: 'tool_result', output }]));
+    assert.deepEqual((await find({ phrases: ['köln', 'deutz', '𠀋'] })).map(({ snippet }) => snippet), ['{"to":"Köln\nDeutz 𠀋"}']);
+    assert.deepEqual((await find({ phrases: ['nuthatch'] })).map(({ snippet }) => snippet), [outputs[1]]);
   });
 
   test('shows the text around the first match of a long message, and indexes only its beginning', async () => {

@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { textsOf } from '../../src/messages/message-texts.ts';
 import { matcherOf, textWith } from '../../src/messages/phrases.ts';
+import { Terms } from '../../src/ranking/terms.ts';
+import { SPELLINGS } from '../support/spellings.ts';
 
 test('the type of a file block is not searched, its title is', () => {
   for (const type of ['image', 'document', 'computer_screenshot']) {
@@ -43,4 +45,45 @@ test('prose that quotes a note or a link is searched whole', () => {
   }
   const result = { type: 'text', toolCallId: 'a', text: '[file not shown]' };
   assert.equal(textWith([result], 'shown') ?? textWith([{ text: link }], 'chat'), undefined);
+});
+
+test('a word matches in each of its encodings, and the match covers it as it is written', () => {
+  for (const [stored, typed] of SPELLINGS) {
+    for (const [word, phrase] of [
+      [stored, typed],
+      [typed, stored],
+    ] as const) {
+      for (const before of ['', 'ﬁｶﾞ𝐀 '.repeat(700)]) {
+        const match = matcherOf(phrase)(`${before}(${word})`);
+        assert.deepEqual(
+          match,
+          { start: before.length + 1, end: before.length + 1 + word.length },
+          word,
+        );
+      }
+    }
+  }
+});
+
+test('recall finds a word in each of its encodings, and names it as it is written', () => {
+  for (const [stored, typed] of SPELLINGS) assert.ok(new Terms(typed).in(stored).length > 0, typed);
+  assert.deepEqual(new Terms('Versicherung').spelledIn('die Ver\u00adsicherung'), [
+    'Ver\u00adsicherung',
+  ]);
+});
+
+test('a letter does not match the start of a composed one, nor an invisible phrase every text', () => {
+  for (const [text, phrase] of [
+    ['cafe\u0301', 'cafe'],
+    ['한', '하'],
+    ['ｶﾞ', 'カ'],
+    ['ab', '\u00ad'],
+  ] as const)
+    assert.equal(matcherOf(phrase)(text), null, text);
+});
+
+test('a long run of accents is not normalised, which would take quadratic time', (t) => {
+  const normalize = t.mock.method(String.prototype, 'normalize');
+  assert.ok(matcherOf('fare')(`f${'\u0301\u00ad\u0316'.repeat(400)} fare`));
+  assert.ok(normalize.mock.calls.every((call) => String(call.this).length < 100));
 });

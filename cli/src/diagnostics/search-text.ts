@@ -40,7 +40,6 @@ export function reachOf(found: Found, since?: string): string {
   return [...sentences[source], ids].filter(Boolean).join(' ');
 }
 
-/** `text` must be `composed`. */
 export function firstMatch(text: string, phrases: readonly string[]): Match | undefined {
   const matches = phrases.flatMap((phrase) => matcherOf(phrase)(text) ?? []);
   return matches.toSorted((a, b) => a.start - b.start || b.end - a.end)[0];

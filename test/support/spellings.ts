@@ -1,0 +1,20 @@
+/** Words as files, PDFs and other keyboards encode them, each with what somebody types for it. */
+export const SPELLINGS = [
+  ['Schro\u0308der', 'Schröder'],
+  ['certi\ufb01cate', 'certificate'],
+  ['ΛΟΓΑΡΙΑΣΜΟΣ', 'λογαριασμος'],
+  ['ДОГОВОР', 'договор'],
+  ['STRASSE', 'Straße'],
+  ['İSTANBUL', 'istanbul'],
+  ['KAPI', 'kapı'],
+  ['Ｉｎｖｏｉｃｅ４２', 'invoice42'],
+  ['𝐁𝐨𝐥𝐝', 'bold'],
+  ['Ver\u00adsicherung', 'Versicherung'],
+  ['pass\u2060word', 'password'],
+  ['New\u00a0York', 'new york'],
+  ['ｶﾞｲﾄﾞ', 'ガイド'],
+  ['\u2f08口', '人口'],
+  ['한국어'.normalize('NFD'), '한국어'],
+  ['Vie\u0302\u0323t', 'VIỆT'],
+  ['\ufeb3\ufefc\ufee1', 'سلام'],
+] as const;
