@@ -32,8 +32,8 @@ type Stage =
   | { readonly kind: 'piece' }
   /** `suspect` null: a control has failed, so the last failure says nothing about the piece. */
   | { readonly kind: 'control'; readonly suspect: Failure | null }
-  /** `part` null: the whole summary. */
-  | { readonly kind: 'screen'; readonly part: number | null };
+  /** `part` null: the whole summary. `breakdowns`: of this screen so far. */
+  | { readonly kind: 'screen'; readonly part: number | null; readonly breakdowns?: number };
 
 /** The search for a message that fails. It outlasts the pieces that are stored on its way. */
 interface Search {
@@ -109,8 +109,12 @@ export class SummaryAttempts {
   noteFailure(piece: Piece, failure: Failure): boolean {
     const stage = this.#stage;
     if (stage.kind === 'screen') {
-      this.#screened(piece, stage.part, failure.kind === 'refusal');
-      return failure.kind === 'breakdown';
+      const isRefused = failure.kind === 'refusal';
+      const breakdowns = (stage.breakdowns ?? 0) + 1;
+      // A timeout does not tell that the filter takes this text.
+      if (!isRefused && breakdowns < STRIKES.breakdown) this.#stage = { ...stage, breakdowns };
+      else this.#screened(piece, stage.part, isRefused);
+      return !isRefused;
     }
     if (stage.kind === 'control') {
       this.#stage = { kind: 'control', suspect: null };
