@@ -87,6 +87,7 @@ export class Archive {
       indexCleaner,
       onFlushed: () => this.search.index(),
     });
+    this.flushes.job.addParts(this.#trimming);
     this.keeper = new Keeper({ store, cluster, watch, stillMs, now, randomId: randomUUID });
     this.watchLoop = new WatchLoop({
       watch,

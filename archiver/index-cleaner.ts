@@ -4,9 +4,17 @@
  * last one, and a large index is left to deploy/postgres/fastpaca-scrub.sql. A request stays in
  * `fastpaca_reindex` until its rebuild, so any node can resume it.
  */
+import { Job } from '../src/base/job.ts';
 import { pause, within } from '../src/base/pause.ts';
 import type { ArchiveOptions } from './options.ts';
-import { errorText, isBlocked, type Queryable } from './postgres.ts';
+import {
+  errorText,
+  isBlocked,
+  isStatementError,
+  isTimeout,
+  publicText,
+  type Queryable,
+} from './postgres.ts';
 
 /** Size of `message_words` up to which a rebuild takes about a second. */
 const TABLE_BYTES_MAX = 16 * 1024 * 1024;
@@ -18,6 +26,8 @@ const RETRY_MS = 60_000;
 const WAIT_MS = 10_000;
 /** A node looks for abandoned requests at its start, and then this often. */
 const RESUME_MS = 3_600_000;
+/** A refused rebuild is repeated before its job forgets the failure. */
+const REFUSED_MS = 600_000;
 const POLL_MS = 200;
 
 const REQUEST = `
@@ -64,6 +74,8 @@ export async function requestRebuild(client: Queryable): Promise<void> {
 }
 
 export class IndexCleaner {
+  /** Fails while Postgres refuses the rebuild. The job `archive` reports an outage. */
+  readonly job: Job<'index_cleaner'>;
   private readonly options: IndexCleanerOptions;
   private readonly closing = new AbortController();
   /** The newest rebuild; never rejects. */
@@ -75,6 +87,7 @@ export class IndexCleaner {
 
   constructor(options: IndexCleanerOptions) {
     this.options = options;
+    this.job = new Job('index_cleaner', options.log);
   }
 
   /** Takes up a request that was left unfinished. Cheap to repeat. */
@@ -82,6 +95,7 @@ export class IndexCleaner {
     if (performance.now() < this.resumesAt) return;
     const { rows } = await this.options.pool.query('SELECT FROM fastpaca_reindex');
     if (rows.length > 0) void this.clean();
+    else this.job.resumed();
     this.resumesAt = performance.now() + RESUME_MS;
   }
 
@@ -109,6 +123,7 @@ export class IndexCleaner {
     this.isQueued = false;
     try {
       await this.rebuild();
+      this.job.succeeded();
     } catch (error) {
       this.restsUntil = performance.now() + RETRY_MS;
       this.options.log.warn(
@@ -116,6 +131,10 @@ export class IndexCleaner {
         'the index of words can keep erased words until its next rebuild',
       );
       if (isBlocked(error)) void this.clean();
+      else if (isStatementError(error) && !isTimeout(error)) {
+        this.job.failed(`the search index keeps erased words: ${publicText(error)}`);
+        this.resumesAt = performance.now() + REFUSED_MS;
+      }
     }
   }
 

@@ -58,6 +58,7 @@ export class Jobs {
 
     this.expiry.job.addParts(this.expiredRows.job, this.sweeper.job);
     storage.scrubber.job.addParts(indexes.job);
+    if (parts.archive !== null) this.erasure.job.addParts(parts.archive.indexCleaner.job);
     const coolingJobs = this.cooling === null ? [] : [this.cooling.job, storage.reclaimer.job];
     parts.archive?.flushes.job.addParts(parts.archive.watchLoop.job, ...coolingJobs);
   }

@@ -210,10 +210,12 @@ describe('the index of words', () => {
   });
 
   test('that the role may not rebuild is reported', async (t) => {
-    const { superuser, cleanIndex, log } = await openArchive(t);
+    const { superuser, openCleaner, log } = await openArchive(t);
     await superuser.query('ALTER TABLE message_words OWNER TO postgres');
     await superuser.query('ALTER SCHEMA public OWNER TO postgres');
-    await cleanIndex();
+    const cleaner = openCleaner();
+    await cleaner.clean();
+    assert.equal(cleaner.job.report().state, 'failing');
     assert.match(JSON.stringify(log.lines), /archive_reindex_failed.*message_words/);
   });
 });

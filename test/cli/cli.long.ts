@@ -164,6 +164,16 @@ test('doctor tells that a conversation waits for a summary, and that no node has
   await cli('rm', 'waiting', '--purge', '--yes');
 });
 
+test('doctor fails while any job does', async () => {
+  const record = (state: string): Promise<Response> =>
+    fetch(`${env.FASTPACA_URL}/v1/cluster/backups`, { method: 'POST', headers: { authorization: `Bearer ${KEY}`, 'content-type': 'application/json' }, body: JSON.stringify({ state }) });
+  await record('failed');
+  const { code, out } = await cli('doctor');
+  await record('finished');
+  assert.match(out, /The last backup failed/);
+  assert.deepEqual([code, (await cli('doctor')).code], [1, 0]);
+});
+
 test('doctor keeps a message of which a window shows something', async () => {
   const parts = [{ type: 'text', value: 'My order is 17.' }, { type: 'text', text: null, body: 'Hi' }, { type: 'text', text: [] }, { text: '', thoughtSignature: 'c2ln' }, { type: 'text', text: ' ' }, { text: '' }];
   await api('shown/messages', { create: true, messages: parts.map((part) => ({ role: 'assistant', parts: [part] })) });

@@ -6,7 +6,7 @@ import { assertRights } from '../access.ts';
 import type { Examined, Found } from '../broken-messages.ts';
 import type { Status } from '../cluster-events.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
-import { jobProblems, type Jobs } from '../diagnostics/jobs.ts';
+import { jobProblems, missingLines, type Jobs } from '../diagnostics/jobs.ts';
 import { limitProblems } from '../diagnostics/limits.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
@@ -98,8 +98,8 @@ async function checkNodes(command: Command, session: Session, waiting: number | 
   await checkUpstream(command, session);
   await checkLimits(command, session);
   const jobs = await session.client.request<Jobs>({ path: '/cluster/jobs' });
-  showOtherJobs(command, jobs);
-  checkSummaries(command, jobs, waiting);
+  checkJobs(command, jobs);
+  explainSummaries(command, jobs, waiting);
 }
 
 async function checkDisks(command: Command, { client }: Session): Promise<void> {
@@ -153,24 +153,22 @@ async function checkLimits(command: Command, session: Session): Promise<void> {
   }
 }
 
-/** Among failing jobs, only the archive changes the exit code, because it may need an operator. */
-function showOtherJobs(command: Command, answer: Jobs): void {
-  const jobs = answer.jobs.filter(({ name }) => name !== 'summaries');
-  const say = isJson(command) ? note : print;
-  for (const { text, remedy } of jobProblems({ ...answer, jobs })) say(`${text} ${remedy}`);
-  if (jobs.some(({ name, state }) => name === 'archive' && state === 'failing')) process.exitCode = ExitCode.refused;
+/** Any job of any node fails the check if it is failing or behind, or if its state is not known. */
+function checkJobs(command: Command, answer: Jobs): void {
+  const problems = jobProblems(answer).map(({ text, remedy }) => `${text} ${remedy}`);
+  for (const line of [...problems, ...missingLines(answer)]) {
+    (isJson(command) ? note : print)(line);
+    process.exitCode = ExitCode.refused;
+  }
 }
 
 /** `waiting`: conversations whose summary is due; null: none were checked. */
-function checkSummaries(command: Command, answer: Jobs, waiting: number | null): void {
+function explainSummaries(command: Command, answer: Jobs, waiting: number | null): void {
   const jobs = answer.jobs.filter(({ name }) => name === 'summaries');
+  if (jobProblems({ ...answer, jobs }).length > 0) return;
   const without = jobs.filter(({ state }) => state === 'off').map(({ node }) => node);
-  const [problem] = jobProblems({ ...answer, jobs });
   const say = isJson(command) ? note : print;
-  if (problem !== undefined) {
-    say(`${problem.text} ${problem.remedy}`);
-    process.exitCode = ExitCode.refused;
-  } else if (without.length > 0 && waiting !== 0) {
+  if (without.length > 0 && waiting !== 0) {
     const due = waiting === null ? '' : `Summaries are due in ${counted(waiting, 'conversation')}. `;
     say(`${due}No upstream is set on ${without.join(', ')}: set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL, or write summaries with compactWith.`);
   } else if (waiting === null) say('The summaries job has no problems.');
