@@ -20,7 +20,7 @@ export { ANSWER_BYTES_MAX, isWholeWindow, projectView, summarySegment, wholeElem
 export type { Projection, ProjectionElement, ProjectionQuery, Segment, WindowRead } from './window/fit-window.ts';
 export { isQuestion } from './window/floor.ts';
 export { tokensOf } from './window/shrink-results.ts';
-export { loneTaskMax, tasksAmong, TASKS_SHARE } from './window/tasks.ts';
+export { loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
 export { aheadTokens, dueRange, hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
 export type { Summarised } from './window/summary-ranges.ts';
 export { copyCommand } from './commands/fork-source.ts';

@@ -120,6 +120,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/contexts/floor.test.ts',
     test: 'parallel calls in separate messages are one step',
   },
+  'keep-earlier-task': {
+    source: 'src/contexts/window/tasks.ts',
+    from: 'return earlier;',
+    to: 'return [];',
+    file: 'test/gateway/apps/cut-request.test.ts',
+    test: 'no generated choice has a task without all later ones, whatever the window has',
+  },
   'new-rules-in-old-format': {
     source: 'src/contexts/commands/apply.ts',
     from: 'format >= FLOOR_FORMAT &&',

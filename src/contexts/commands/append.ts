@@ -34,7 +34,7 @@ import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { shrunkResults, tokensShownOf } from '../window/shrink-results.ts';
 import type { Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
-import { encodeCut } from '../records/window-history.ts';
+import { encodeCut, taskRules } from '../records/window-history.ts';
 import { RowSource, withWrites } from '../window/window-items.ts';
 import { inWindow, logRanges, sameWindow } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
@@ -235,7 +235,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, askedAt: () => askedAt(target), tokensBefore: header.window.tokens, tokens: grown.tokens });
   // An upsert that changes nothing makes no version, so it must not change the window.
   const isNew = version !== before.version;
-  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, keepsTasks: header.tasksSince !== undefined, early: isNew ? (paced?.cut ?? null) : null };
+  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, ...taskRules(header), early: isNew ? (paced?.cut ?? null) : null };
   const shrunkBytes = header.rules === undefined ? 0 : (header.rules.shrunkBytes ?? 0) + growth.shrunkBytes;
   const isHeavy = shrunkBytes > SHRUNK_BYTES_STEP;
   const plain = cutIfDue(target, input, { doubtful: growth.doubtful, writes, isHeavy });

@@ -14,7 +14,12 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
 import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
 import { removalOf, rewindOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
-import { FACTS_FORMAT, isVisible, type ContextHeader } from '../records/context-record.ts';
+import {
+  FACTS_FORMAT,
+  isVisible,
+  POSITION_FORMAT,
+  type ContextHeader,
+} from '../records/context-record.ts';
 import { copiesWrite } from '../records/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
@@ -45,7 +50,7 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
     tx.run({ type: 'put', context, ...put });
   }
   if (command.hasOwnId === true) tx.run({ type: 'own_id', context });
-  if (turn !== null && format >= FACTS_FORMAT) keepTasks(tx);
+  if (turn !== null && format >= FACTS_FORMAT) keepTasks(tx, format);
   const refusal =
     absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
   if (refusal !== null) return answer(refusal);
@@ -56,10 +61,17 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
   return tx.outcome(begunReply(target));
 }
 
-function keepTasks(tx: Transaction): void {
+function keepTasks(tx: Transaction, format: number): void {
   const { header } = tx;
-  if (!isVisible(header) || header.tasksSince !== undefined) return;
-  tx.addWithHeader({ header: { ...header, tasksSince: header.version + 1 } });
+  if (!isVisible(header)) return;
+  const next = header.version + 1;
+  const lacksOrder = format >= POSITION_FORMAT && header.taskOrderSince === undefined;
+  if (header.tasksSince !== undefined && !lacksOrder) return;
+  const since = {
+    tasksSince: header.tasksSince ?? next,
+    ...(lacksOrder && { taskOrderSince: next }),
+  };
+  tx.addWithHeader({ header: { ...header, ...since } });
 }
 
 /** A node repeats the command if it has lost the reply. A further one of its call has a newer version. */

@@ -214,7 +214,10 @@ function validHeader(header: ContextHeader, format: number): boolean {
   )
     return false;
   if (header.lost !== undefined) return false;
-  if ((header.salvagedVersion ?? header.changeIndex) !== undefined && format < POSITION_FORMAT)
+  if (
+    (header.salvagedVersion ?? header.changeIndex ?? header.taskOrderSince) !== undefined &&
+    format < POSITION_FORMAT
+  )
     return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
   if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)

@@ -10,7 +10,7 @@ import { encodeMessageRow, validMessages, type NewMessage } from '../records/mes
 import { answer, refuse, windowEvent, type Outcome, type Target } from '../records/outcome.ts';
 import { isBefore, NEXT_SUMMARY_ROW, summaryKey, type Position } from '../records/summary.ts';
 import type { Write } from '../records/tables.ts';
-import { encodeCompaction, encodeCut } from '../records/window-history.ts';
+import { encodeCompaction, encodeCut, taskRules } from '../records/window-history.ts';
 import { withSummary, type WindowState } from '../records/window-state.ts';
 import { cutWindow, needsTexts, type CutInput, type CutWindow } from '../window/cut-window.ts';
 import { coveredEnd, isBehind, isUnchanged, takesSummaries } from '../window/summary-ranges.ts';
@@ -52,7 +52,7 @@ function compactBySummary(target: Target, waiting: Outcome & { header: ContextHe
   const version = header.version + 1;
   const writes = [...waiting.writes];
   const input = { config, window: before, lastSeq, leadingSeq, version, late: [], cost: header };
-  const rules = { hasFloor: true, keepsTasks: header.tasksSince !== undefined };
+  const rules = { hasFloor: true, ...taskRules(header) };
   const { window } = cutBySummary({ ...target, header }, { ...input, ...rules }, writes);
   const range = { fromSeq: 1, toSeq: (window.summary?.end.seq ?? 1) - 1 };
   const after = { countAfter: window.count, tokensAfter: window.tokens };

@@ -202,7 +202,7 @@ export interface LostPart extends ValueOf<typeof LOST_PART> {}
 /** `clearedSeq`: a `clear` has since erased the messages up to here, so nobody misses them. */
 const LOST = record({ ...LOST_FIELDS, clearedSeq: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string; readonly changeIndex?: number }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly taskOrderSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string; readonly changeIndex?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
@@ -218,8 +218,10 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withBranches = withOptional(withLedger, 'branches', ASCENDING, 16);
   // The first version whose window keeps tasks (first-messages.ts). The first turn of FACTS_FORMAT sets it.
   const withTasks = withOptional(withBranches, 'tasksSince', UINT, 17);
+  // The first version whose tasks leave in order (tasks.ts). The first turn of POSITION_FORMAT sets it.
+  const withTaskOrder = withOptional(withTasks, 'taskOrderSince', UINT, 27);
   // See src/messages/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it.
-  const withKey = withOptional(withTasks, 'checksumKey', STRING, 18);
+  const withKey = withOptional(withTaskOrder, 'checksumKey', STRING, 18);
   // `salvagedVersion`: all messages got a version above it (salvage/rebuild.ts). Both need POSITION_FORMAT.
   const withLosses = withOptional(withOptional(withKey, 'lost', LOST, 19), 'salvagedVersion', UINT, 20);
   // Of a purged context: the first of its family, so that the family can still be erased. Needs POSITION_FORMAT.

@@ -203,7 +203,7 @@ export function listCuts(rows: Rows, context: string, query: { readonly fromVers
 }
 
 /** A stored window at one version, and everything that an answer from it depends on. */
-export interface WindowView {
+export interface WindowView extends TaskRules {
   readonly version: number;
   readonly window: WindowState;
   readonly lastSeq: number;
@@ -211,11 +211,19 @@ export interface WindowView {
   readonly settings: Revision;
   /** The first version under the rules of FLOOR_FORMAT; infinite if there is none. */
   readonly rulesSince: number;
-  readonly keepsTasks?: boolean;
 }
 
-function keepsTasks({ tasksSince }: ContextHeader, version: number): boolean {
-  return tasksSince !== undefined && version >= tasksSince;
+export interface TaskRules {
+  /** See window/first-messages.ts. */
+  readonly keepsTasks?: boolean;
+  /** Tasks are those of window/tasks.ts, and not those of command format 8. */
+  readonly hasTaskOrder?: boolean;
+}
+
+/** The rules for the window at `version`; by default, for the next one. */
+export function taskRules({ tasksSince, taskOrderSince }: ContextHeader, version = Number.POSITIVE_INFINITY): TaskRules {
+  const holds = (since: number | undefined) => since !== undefined && version >= since;
+  return { keepsTasks: holds(tasksSince), hasTaskOrder: holds(taskOrderSince) };
 }
 
 function rulesSince({ rules }: ContextHeader): number {
@@ -235,7 +243,7 @@ export function windowNow(rows: Rows, context: string): WindowView | null {
   const config = rows.config(context);
   if (header === undefined || config === undefined) return null;
   const { version, window, lastSeq, leadingSeq } = header;
-  return { version, window, lastSeq, leadingSeq, settings: revisionOf(header, config), rulesSince: rulesSince(header), keepsTasks: keepsTasks(header, version) };
+  return { version, window, lastSeq, leadingSeq, settings: revisionOf(header, config), rulesSince: rulesSince(header), ...taskRules(header, version) };
 }
 
 /**
@@ -257,7 +265,7 @@ export function windowAt(rows: Rows, context: string, version: number, needsSums
   const sums = version === last?.version ? { tokens: last.tokensAfter, count: last.countAfter } : grownSums(rows, context, version, lastSeq);
   if (sums === null && needsSums) return notKept;
   const window: WindowState = { ...grown, ...sums, excluded: within(grown.excluded, grown.firstSeq, lastSeq + 1) };
-  return { version, window, lastSeq, leadingSeq: Math.min((cuts.at(next) ?? header).leadingSeq, lastSeq), settings, rulesSince: rulesSince(header), keepsTasks: keepsTasks(header, version) };
+  return { version, window, lastSeq, leadingSeq: Math.min((cuts.at(next) ?? header).leadingSeq, lastSeq), settings, rulesSince: rulesSince(header), ...taskRules(header, version) };
 }
 
 /** The window that grew until `cut` (null: until now), and the log's last seq at `version`. */

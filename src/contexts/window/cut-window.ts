@@ -17,7 +17,7 @@ import { namesTools, tokensOf } from './shrink-results.ts';
 import { addRun, isHiddenAlone, show, SPARES_DIRECTIVES } from './skip-parts.ts';
 import { takesSummaries } from './summary-ranges.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
-import type { CutKind } from '../records/window-history.ts';
+import type { CutKind, TaskRules } from '../records/window-history.ts';
 import { readWindow } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, summaryPlace, withReduced, withShrink, withSummary } from '../records/window-state.ts';
@@ -39,7 +39,7 @@ export function isFull({ pinned, excluded }: WindowState): boolean {
   return pinned.length + excluded.length / 2 > LISTED_MAX;
 }
 
-export interface CutInput {
+export interface CutInput extends TaskRules {
   readonly source: RowSource;
   readonly config: ContextConfig;
   /** As the append left it, before any cut. */
@@ -55,8 +55,6 @@ export interface CutInput {
   readonly early?: EarlyCut | null;
   /** The context is under the rules of FLOOR_FORMAT. */
   readonly hasFloor: boolean;
-  /** See first-messages.ts. */
-  readonly keepsTasks?: boolean;
   /** The window was widened by a refill. */
   readonly isRefill?: boolean;
   /** The policy runs even if shortening large results has made room. */

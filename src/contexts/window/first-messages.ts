@@ -12,10 +12,12 @@
 import { textOf } from '../../base/codec.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
+import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { findDirectives } from './find-directives.ts';
 import { isOfModel, isQuestion } from './floor.ts';
-import { loneTaskMax, tasksAmong, TASKS_SHARE, type UserMessage } from './tasks.ts';
+import { withoutGuessedOutputs } from './guessed-outputs.ts';
+import { loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
 /** Of the budget, and of the policy's limit. */
@@ -34,13 +36,15 @@ export interface FirstMessages {
   readonly end: number;
   /** Pinned too, ascending. */
   readonly tasks?: readonly number[];
+  /** The user's messages from this seq on are tasks, pinned or not. Absent without `hasTaskOrder`. */
+  readonly tasksFrom?: number;
   /** They stay under any policy. Ascending. */
   readonly directives?: readonly number[];
 }
 
 export const NO_FIRST_MESSAGES: FirstMessages = { seqs: [], tokens: 0, end: 0 };
 
-export interface FirstMessagesInput {
+export interface FirstMessagesInput extends TaskRules {
   readonly window: WindowState;
   readonly lastSeq: number;
   readonly leadingSeq: number;
@@ -48,7 +52,6 @@ export interface FirstMessagesInput {
   /** In the provider's tokens. */
   readonly budget: number;
   readonly cost: Cost;
-  readonly keepsTasks?: boolean;
 }
 
 /** The first messages. If the context keeps tasks, also those and its directives, for which it reads the whole window. */
@@ -59,21 +62,26 @@ export function findPinned(source: RowSource, input: FirstMessagesInput): FirstM
 }
 
 function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessages {
-  const { window, policy, budget, cost } = input;
+  const { window, policy, budget, cost, hasTaskOrder = false } = input;
   const first = findFirstMessages(source, input);
-  if (!policy.pin || policy.strategy === 'manual') return first;
-  const { messages, hasTools, promptTokens } = readUserMessages(source, input);
-  const counted = (budget * CALIBRATION_ONE) / cost.calibration;
-  let room = TASKS_SHARE * (counted - promptTokens - first.tokens);
+  const pinsTasks = policy.pin && policy.strategy !== 'manual';
+  if (!pinsTasks && !hasTaskOrder) return first;
+  const lastSeq = pinsTasks ? input.lastSeq : Math.max(0, first.end - 1);
+  const { messages, hasTools, promptTokens } = readUserMessages(source, { ...input, lastSeq });
   const lastFirst = messages.findLast(({ seq }) => seq < first.end)?.seq ?? 0;
   const end = Math.min(first.end, Math.max(lastFirst, window.firstMessagesEnd ?? 0));
+  const seqs = first.seqs.filter((seq) => seq < end);
+  const tasks: number[] = [];
+  const pinned = { ...first, end, seqs, tasks, ...(hasTaskOrder && { tasksFrom: end }) };
+  if (!pinsTasks) return pinned;
+
+  const counted = (budget * CALIBRATION_ONE) / cost.calibration;
+  let room = TASKS_SHARE * (counted - promptTokens - first.tokens);
   const later = messages.filter(({ seq }) => seq >= first.end);
   const floor = [later.at(-1), later.findLast(({ isRemark }) => !isRemark)];
   const countMax = Math.min(TASKS_MAX, Math.floor(policy.limit * SHARE_MAX));
-
-  const tasks: number[] = [];
-  const pinned = { ...first, end, seqs: first.seqs.filter((seq) => seq < end), tasks };
-  for (const task of tasksAmong(later, { room, hasTools }).toReversed()) {
+  const candidates = hasTaskOrder ? later : withoutGuessedOutputs(later, { room, hasTools });
+  for (const task of candidates.toReversed()) {
     if (floor.includes(task)) continue;
     const tokensMax = tasks.length === 0 ? loneTaskMax(room) : room;
     if (task.tokens > tokensMax || tasks.length === countMax) return pinned;
@@ -86,7 +94,7 @@ function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessa
 
 function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: FirstMessagesInput) {
   const read = {
-    messages: [] as (UserMessage & { seq: number })[],
+    messages: [] as { seq: number; tokens: number; isRemark: boolean; partsJson: () => string }[],
     hasTools: false,
     promptTokens: 0,
   };

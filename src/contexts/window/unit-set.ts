@@ -17,6 +17,7 @@ import {
 import { RoleKind, type Place } from '../records/message.ts';
 import type { Position } from '../records/summary.ts';
 import { shortenedTo, tokensOf } from './shrink-results.ts';
+import { TaskQueue } from './tasks.ts';
 import type { WindowItem } from './window-items.ts';
 
 /** Share of the budget that results keep if the floor cannot fit, however short they are. */
@@ -58,6 +59,8 @@ export class UnitSet {
   readonly #laterPrompts: number[] = [];
   /** Units of the pinned first messages and tasks. The last gives way first. */
   readonly #first: number[] = [];
+  /** Units of all tasks, pinned or not. */
+  #tasks: TaskQueue | null = null;
 
   /**
    * `pinnedThrough`: units that begin with a replacement message or a seq up to this are pinned; -1
@@ -120,7 +123,14 @@ export class UnitSet {
    * the floor needs their room, so they are back afterwards. Tasks give way first, from the oldest.
    * Directives never do.
    */
-  pinFirst({ seqs, tasks = [], directives = [] }: Omit<FirstMessages, 'tokens' | 'end'>): void {
+  pinFirst(first: Omit<FirstMessages, 'tokens' | 'end'>): void {
+    const { seqs, tasks = [], tasksFrom, directives = [] } = first;
+    if (tasksFrom !== undefined) {
+      const asked = this.items.filter(
+        (item) => item.row.beginsTurn && item.place >= tasksFrom && this.keeps(item),
+      );
+      this.#tasks = new TaskQueue(asked.map(({ unit }) => unit));
+    }
     for (const seq of directives) this.keep(seq);
     for (const seq of [...seqs, ...tasks.toReversed()]) {
       const item = this.items.find(({ place }) => place === seq);
@@ -193,11 +203,15 @@ export class UnitSet {
     return this.#dropped[unit] === true;
   }
 
+  /** A task takes all earlier ones with it, except those of the floor. */
   drop(unit: number): void {
     if (this.isDropped(unit)) return;
     this.#dropped[unit] = true;
     this.tokens -= this.#tokens[unit] ?? 0;
     this.count -= this.#count[unit] ?? 0;
+    for (const earlier of this.#tasks?.remove(unit) ?? []) {
+      if (!this.isOfFloor(earlier)) this.drop(earlier);
+    }
   }
 
   /**

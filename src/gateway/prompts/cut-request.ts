@@ -2,15 +2,15 @@
  * Chooses the messages of a request that stand for a window of its conversation. The window decides
  * how many answers stay, so the choice is as stable as the window is:
  *
- *   request   system   rules   task 1   A1   output   A2   task 2   A3   output   A4   output
- *   choice    system   rules   task 1                      task 2                 A4   output
+ *   request   system   rules   task 1   A1   task 2   A2   task 3   A3   result   A4   result
+ *   choice    system   rules                 task 2        task 3                 A4   result
  *
  * The tasks are found in the request, because the window may be of another history.
  */
 import { directivesInForce } from '../../messages/directives.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
-import { loneTaskMax, tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
+import { loneTaskMax, TaskQueue, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
@@ -53,6 +53,11 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   for (const { index, key } of asked) {
     if (index >= newestQuestion || (index >= turnStart && shown.includes(key))) kept.add(index);
   }
+  const order = asked.map(({ index }) => index);
+  const firstTask = order.findLast((index) => index < openingEnd) ?? 0;
+  const queue = new TaskQueue(order.filter((index) => index >= firstTask));
+  const lost = order.filter((index) => index < tailStart && !kept.has(index));
+  for (const index of lost.flatMap((task) => queue.remove(task))) kept.delete(index);
   // Such a template needs an answer between the task and the next question.
   const parted = alternates ? [...kept].toSorted((a, b) => a - b).slice(1) : [];
   const steps = parted.map((index) => index - 1).filter((index) => !kept.has(index));
@@ -76,14 +81,14 @@ interface Layout extends Record<'openingEnd' | 'tailStart' | 'budget', number> {
   readonly shown: readonly string[];
 }
 
-/** The indexes of the first messages and of the newest tasks, as in contexts/window/first-messages.ts. */
+/** The indexes of the first messages and of the tasks for which there is room. */
 function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, budget }: Layout) {
   const first = asked.filter(({ index }) => index < openingEnd);
   const isSmall = tokensOf(first) <= OPENING_SHARE * budget;
   const opening = first.filter(({ key }) => isSmall || shown.includes(key));
   const rules = opening.filter((message) => message !== first.at(-1));
   const room = TASKS_SHARE * (budget - estimate(promptOf(request)) - tokensOf(opening));
-  const later = tasksAmong(asked.slice(first.length), { room, hasTools: request.some(hasResults) });
+  const later = asked.slice(first.length);
   const tasks = [...opening.slice(rules.length), ...later];
   const older = tasks.filter(({ index }) => index < tailStart);
   const shownKeys = new Set(shown);
@@ -107,8 +112,7 @@ function userMessages(messages: Messages) {
     if (words.length === 0) return [];
     const isRemark = words.length < items.length;
     const tokens = estimate(isRemark ? words : message.parts);
-    const partsJson = () => JSON.stringify(message.parts);
-    return { index, key: words.join(), isRemark, tokens, partsJson };
+    return { index, key: words.join(), tokens };
   });
 }
 

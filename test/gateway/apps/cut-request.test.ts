@@ -1,7 +1,9 @@
 /** The messages of a request that stand for a window. A word's first letter is its role; `c` is a call and `r` its result. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import fc from 'fast-check';
 import { chooseMessages } from '../../../src/gateway/prompts/cut-request.ts';
+import { SEED } from '../../support/seed.ts';
 import { messagesOf } from './words.ts';
 
 // prettier-ignore
@@ -19,12 +21,10 @@ const CASES: [name: string, request: string, window: string, chosen: string, opt
   ['a window without the newest step', 'Q1 c1 r1 c2 r2', 'Q1', 'Q1 c2 r2'],
   ['a newest question that the window has lost', 'Q1 A1 Q2 c1 r1 c2 r2', 'c2 r2', 'Q2 c2 r2'],
   ['tasks that the window has lost', 'S Q1 A1 Q2 A2 Q3', 'S Q3', 'S Q1 Q2 Q3', { budget: 999 }],
-  ['outputs in the role of the user', 'Q1 A1 O1 A2 Q2 A3 O2 A4 O3', 'Q1 A4 O3', 'Q1 Q2 A4 O3', { budget: 999 }],
-  ['a long task among such outputs', 'Q1 A1 O1 A2 L2 A3 O2 A4 O3', 'Q1 A4 O3', 'L2 A4 O3', { budget: 2000 }],
-  ['the same without room for it', 'Q1 A1 O1 A2 L2 A3 O2 A4 O3', 'Q1 A4 O3', 'A4 O3', { budget: 999 }],
+  ['outputs in the role of the user', 'Q1 A1 O1 A2 Q2 A3 O2 A4 O3', 'Q1 A4 O3', 'A4 O3', { budget: 999 }],
   ['long tasks and few tool calls', 'Q1 A1 L2 A2 L3 c1 r1 A3 Q4', 'Q1 A3 Q4', 'A3 Q4', { budget: 999 }],
-  ['a newest task without room', 'Q1 A1 Q2 A2 O1 A3 O2', 'O2', 'Q2 O2'],
-  ['the same in a template that alternates', 'Q1 A1 Q2 A2 O1 A3 O2', 'O2', 'Q2 A3 O2', { alternates: true }],
+  ['a task before outputs in a template that alternates', 'Q1 A1 Q2 A2 O1 A3 O2', 'O2', 'O2', { alternates: true }],
+  ['a window with a task that a later one has withdrawn', 'Q1 A1 Q2 L3 A2 Q4', 'Q1 Q2 A2 Q4', 'A2 Q4', { budget: 999 }],
   ['a long task of an agent with tools', 'Qrules Q1 c1 r1 O2 c2 r2 c3 r3 Q3', 'Qrules Q3', 'Qrules Q3', { budget: 999 }],
   ['a changed history of which only the question fits', 'Q1 A1 Q2 A2 Q3', 'Q3', 'Q3', { isExact: false }],
   ['a changed turn of two questions', 'Q1 A1 Q2 Q3 A2 Q4', 'A2 Q4', 'Q3 A2 Q4', { isExact: false }],
@@ -49,3 +49,25 @@ for (const [name, request, window, chosen, options] of CASES) {
     assert.equal(indexes.map((i) => request.split(' ')[i]).join(' '), chosen);
   });
 }
+
+test('no generated choice has a task without all later ones, whatever the window has', () => {
+  const step = fc.constantFrom('A# Q#', 'A# Qgo', 'A# O#', 'A# L#', 'Q#', 'L#', 'c# r#');
+  const steps = fc.array(step, { minLength: 2, maxLength: 12 });
+  const options = fc.record({
+    isExact: fc.boolean(),
+    alternates: fc.boolean(),
+    budget: fc.nat(9000),
+  });
+  const cuts = steps.chain((given) => {
+    const later = given.map((each, i) => each.replaceAll('#', `${i}`)).join(' ');
+    const words = `S Qrules Qtask Afirst ${later}`.split(' ');
+    return fc.tuple(fc.constant(words), fc.subarray(words, { minLength: 1 }));
+  });
+  const property = fc.property(cuts, options, ([words, window], given) => {
+    const chosen = chooseMessages(messagesOf(words.join(' ')), messagesOf(window.join(' ')), given);
+    const tasks = [...words.keys()].filter((i) => /^(?!Qrules)[QOL]/.test(words[i] ?? ''));
+    const kept = tasks.filter((i) => chosen.includes(i));
+    assert.deepEqual(kept, tasks.slice(-kept.length));
+  });
+  fc.assert(property, { numRuns: 200, seed: SEED });
+});

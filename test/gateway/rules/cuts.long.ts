@@ -13,7 +13,6 @@ type Way = Pick<Chat['way'], 'url' | 'path' | 'member' | 'stream'>;
 
 const words = (count: number) => 'abc '.repeat(count).trim();
 const namesIn = (text: string): string[] => text.match(/(?:TASK|OUT)-\d+/g) ?? [];
-const tasksIn = (text: string) => namesIn(text).filter((name) => name.startsWith('TASK'));
 
 /** An agent that sends its outputs as user messages, to a model of `size` tokens. */
 function agent(name: string, { url, path, member, stream }: Way, size: number, hasKeys = false) {
@@ -45,25 +44,24 @@ function agent(name: string, { url, path, member, stream }: Way, size: number, h
   };
 }
 
-rule('old outputs leave before tasks, and a header says so', async ({ name, way }) => {
+rule('the oldest messages of the user leave first, and a header says so', async ({ name, way }) => {
   const size = way.padding === '' ? 3000 : 18_000;
   const send = agent(name, way, size);
   const out = (i: number) => `OUT-${i} ${words(size / 6)}`;
-  const requests = [['TASK-1', out(1), 'TASK-2'], [2, 3, 4, 5, 6, 7].map(out), [out(8)]];
+  const task = `OUT-like TASK-2 ${words(size / 8)}`;
+  const requests = [['TASK-1', out(1), task], [2, 3, 4, 5, 6, 7].map(out), [out(8)]];
   for (const [i, texts] of requests.entries()) {
     const { status, headers, got, asked } = await send(...texts);
-    assert.deepEqual([status, tasksIn(got)], [200, tasksIn(asked)]);
+    assert.deepEqual([status, namesIn(got)], [200, namesIn(asked).slice(-namesIn(got).length)]);
     const isCut = namesIn(got).length < namesIn(asked).length;
     assert.equal(headers.get('fastpaca-cut'), isCut ? 'true' : null);
     assert.equal(isCut, i > 0);
   }
 });
 
-rule('a long task stays among outputs, and a replay tells of the cut', async ({ name, way }) => {
+rule('a replay tells of the cut', async ({ name, way }) => {
   const send = agent(name, way, 3000, true);
-  const outputs = [1, 2, 3, 4, 5, 6].map((i) => `OUT-${i} ${words(500)}`);
-  const { got } = await send('TASK-1', `TASK-2 ${words(500)}`, ...outputs);
-  assert.equal(tasksIn(got).at(-1), 'TASK-2');
+  await send('TASK-1', ...[1, 2, 3, 4, 5, 6, 7].map((i) => `OUT-${i} ${words(500)}`));
   const { headers } = await send();
   assert.equal(headers.get('idempotent-replayed'), 'true');
   assert.equal(headers.get('fastpaca-cut'), 'true');
@@ -98,8 +96,8 @@ for (const url of ['apps', 'contexts'] as const) {
       let misses = 0;
       for (const text of texts) {
         const { status, got, asked } = await send(text);
-        const count = Math.max(4, tasksIn(got).length);
-        assert.deepEqual([status, tasksIn(got)], [200, tasksIn(asked).slice(-count)]);
+        const count = Math.max(4, namesIn(got).length);
+        assert.deepEqual([status, namesIn(got)], [200, namesIn(asked).slice(-count)]);
         if (!namesIn(got).join().startsWith(before)) misses++;
         before = namesIn(got).join();
       }
