@@ -59,6 +59,20 @@ export function listIn(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
+/**
+ * `String` for a value of unchecked type. `String`, `join` and template literals throw for a client's
+ * `{"toString":1}`. All other results are theirs, because stored keys and checksums depend on them.
+ */
+export function stringFrom(value: unknown): string {
+  if (Array.isArray(value)) return value.map((element) => stringFrom(element ?? '')).join();
+  return isObject(value) ? '[object Object]' : String(value);
+}
+
+/** As stringFrom, for `Number`. */
+export function numberFrom(value: unknown): number {
+  return Number(typeof value === 'object' && value !== null ? stringFrom(value) : value);
+}
+
 export function isSpace(unit: number | undefined): boolean {
   return unit === 0x20 || unit === 0x0a || unit === 0x0d || unit === 0x09;
 }

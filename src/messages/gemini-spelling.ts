@@ -2,7 +2,14 @@
  * Gemini's parts as Python's model_dump() writes them, with snake_case and nulls. They are stored
  * as the API returns them, so that all readers know one spelling.
  */
-import { asObject, elementTexts, isObject, memberTexts, type JsonObject } from '../base/json.ts';
+import {
+  asObject,
+  elementTexts,
+  isObject,
+  memberTexts,
+  stringFrom,
+  type JsonObject,
+} from '../base/json.ts';
 import { GEMINI_MEMBERS } from './native-parts.ts';
 import { partType } from './part-types.ts';
 
@@ -31,7 +38,7 @@ export function isSnakeCase(part: unknown): part is JsonObject {
   if (!isObject(part) || 'type' in part || 'part_kind' in part) return false;
   // Earlier releases stored these as they came. Readers would miss only the files of a result.
   const { parts: files } = asObject(part['functionResponse']);
-  if (String(partType(part)).startsWith('function'))
+  if (stringFrom(partType(part)).startsWith('function'))
     return Array.isArray(files) && files.some(isSnakeCase);
   const isGemini = (name: string): boolean => name.includes('_') && GEMINI_MEMBERS.has(camel(name));
   const { inlineData, fileData } = part;

@@ -2,7 +2,7 @@
  * Keys by which texts, calls and results compare in any layout, and the record that names them. The
  * gateway writes that record; the console and the command line read it.
  */
-import type { JsonObject } from '../base/json.ts';
+import { stringFrom, type JsonObject } from '../base/json.ts';
 import { ATTACHMENT_CHARS_MIN } from './message-limits.ts';
 
 export const SUM_BYTES = 4;
@@ -36,15 +36,16 @@ export function idKey(id: string): string {
 
 /** Of one of OpenAI's plain items. Stored marks and records depend on it, so it must not change. */
 export function itemKey({ role, content, output, call_id: id, name }: JsonObject): string {
-  if (id !== undefined) return output === undefined ? `${id} ${name}` : `${id}: ${textOf(output)}`;
+  if (id !== undefined)
+    return stringFrom(id) + (output === undefined ? ` ${stringFrom(name)}` : `: ${textOf(output)}`);
   const text = textOf(content);
-  return text && `${role}: ${text}`;
+  return text && `${stringFrom(role)}: ${text}`;
 }
 
 /** The log has references in place of large files, so files are not compared. */
 function textOf(content: unknown): string {
   const parts: JsonObject[] = Array.isArray(content) ? content : [{ text: content }];
-  const texts = parts.map((part) => String(part['text'] ?? part['refusal'] ?? FILE));
+  const texts = parts.map((part) => stringFrom(part['text'] ?? part['refusal'] ?? FILE));
   const withoutFiles = (text: string) =>
     text.startsWith('{') ? text.replace(FILE_IN_JSON, FILE) : text;
   return texts.map(withoutFiles).join('').trim();

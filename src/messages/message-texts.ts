@@ -1,6 +1,6 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
 import { parseForText } from '../base/exact-json.ts';
-import type { JsonObject } from '../base/json.ts';
+import { stringFrom, type JsonObject } from '../base/json.ts';
 import { asTyped } from './native-parts.ts';
 import { FILE_BLOCK } from './part-types.ts';
 import { INPUT_FIELDS, NESTING, OUTPUT_FIELDS, toolNameOf } from './tool-parts.ts';
@@ -127,7 +127,7 @@ export function readableText(
 }
 
 function toolOf(part: JsonObject): string {
-  const type = String(part['type']);
+  const type = stringFrom(part['type']);
   return toolNameOf(type === 'tool-result' ? '' : type, part);
 }
 

@@ -3,7 +3,7 @@
  * members. They are stored unchanged; readers take them in the typed layouts that this file gives.
  * Sources: Part in google-genai 3.12, ContentBlock in botocore 1.45.
  */
-import { asObject, isObject, type JsonObject } from '../base/json.ts';
+import { asObject, isObject, stringFrom, type JsonObject } from '../base/json.ts';
 
 /** Members of Gemini's Part. */
 export const GEMINI_MEMBERS: ReadonlySet<string> = new Set(
@@ -42,7 +42,7 @@ const GEMINI: Readonly<Record<string, Reader>> = {
     typeof data === 'string' ? { type: 'file', data, mimeType, filename: displayName } : null,
   fileData: ({ fileUri: url, mimeType, displayName }) => {
     if (typeof url !== 'string') return null;
-    return PUBLIC.test(url) && /^image\/|\/pdf$/.test(String(mimeType))
+    return PUBLIC.test(url) && /^image\/|\/pdf$/.test(stringFrom(mimeType))
       ? { type: 'file', url, mimeType, filename: displayName }
       : upload({ google: url }, mimeType, displayName ?? url);
   },
@@ -54,10 +54,14 @@ const GEMINI: Readonly<Record<string, Reader>> = {
 };
 
 const BEDROCK: Readonly<Record<string, Reader>> = {
-  image: (file) => bedrockFile('image', `image/${file['format']}`, file),
-  video: (file) => bedrockFile('file', `video/${file['format']}`, file),
+  image: (file) => bedrockFile('image', `image/${stringFrom(file['format'])}`, file),
+  video: (file) => bedrockFile('file', `video/${stringFrom(file['format'])}`, file),
   audio: (file) =>
-    bedrockFile('file', `audio/${file['format'] === 'mp3' ? 'mpeg' : file['format']}`, file),
+    bedrockFile(
+      'file',
+      `audio/${stringFrom(file['format'] === 'mp3' ? 'mpeg' : file['format'])}`,
+      file,
+    ),
   document: (file) => {
     const { text, content } = asObject(file['source']);
     const data = text ?? textOf(content);
@@ -147,5 +151,7 @@ function codeBlock(text: unknown): JsonObject | null {
 
 /** The texts of a list of `{text}` as one; null if it is no list. */
 function textOf(list: unknown): string | null {
-  return Array.isArray(list) ? list.map((each) => asObject(each)['text'] ?? '').join('') : null;
+  return Array.isArray(list)
+    ? list.map((each) => stringFrom(asObject(each)['text'] ?? '')).join('')
+    : null;
 }

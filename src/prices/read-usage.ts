@@ -4,7 +4,7 @@
  * beside the counts that the package reads.
  */
 import type * as GenaiPrices from '@pydantic/genai-prices';
-import { isObject, type JsonObject } from '../base/json.ts';
+import { isObject, numberFrom, type JsonObject } from '../base/json.ts';
 import { respelled } from '../messages/gemini-spelling.ts';
 
 export type PricePackage = typeof GenaiPrices;
@@ -146,7 +146,8 @@ export function readUsage(
 function completed(raw: JsonObject, outer: JsonObject): JsonObject {
   const { cache_read_input_tokens: read, cache_creation_input_tokens: written } = raw;
   if (read === undefined || 'input_tokens' in raw || !('input_token_details' in outer)) return raw;
-  const input_tokens = Number(outer['input_tokens']) - Number(read) - Number(written ?? 0);
+  const input_tokens =
+    numberFrom(outer['input_tokens']) - numberFrom(read) - numberFrom(written ?? 0);
   return { ...raw, input_tokens, output_tokens: outer['output_tokens'] };
 }
 
@@ -173,7 +174,7 @@ function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Uni
   // Some count thinking only in the total, or beside an output that is too small to include it.
   const thinking = best['output_reasoning_tokens'] ?? 0;
   const least = thinking > output ? input + output + thinking : 0;
-  const total = Math.max(least, Number(usage.total_tokens ?? usage.totalTokens) || 0);
+  const total = Math.max(least, numberFrom(usage.total_tokens ?? usage.totalTokens) || 0);
   return input > 0 && total > input + output ? { ...best, output_tokens: total - input } : best;
 }
 
@@ -222,7 +223,7 @@ function sizeOf(units: Units): number {
 }
 
 function isBadCount([name, value]: [string, unknown]): boolean {
-  return /tokens?(?:_?count)?$/i.test(name) && (typeof value === 'string' || Number(value) < 0);
+  return /tokens?(?:_?count)?$/i.test(name) && (typeof value === 'string' || numberFrom(value) < 0);
 }
 
 function hasCount(value: unknown): boolean {

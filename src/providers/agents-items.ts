@@ -2,6 +2,7 @@
  * Restores Responses items from the layout of the Agents SDK for JavaScript (`protocol` in
  * @openai/agents-core). It renames the fields that it reads and moves the rest to `providerData`.
  */
+import { stringFrom } from '../base/json.ts';
 import { asObject, isObject, objectOf, objectsOf, partOf, stringOf } from './json.ts';
 import type { JsonObject } from './json.ts';
 import type { MessagePart } from './stored-parts.ts';
@@ -72,7 +73,7 @@ function itemOf(stored: JsonObject): JsonObject | null {
 
 function hostedItem({ providerData, name, status, output, ...own }: JsonObject): JsonObject | null {
   if (!isObject(providerData)) return null;
-  const type = stringOf(providerData, 'type') || String(name);
+  const type = stringOf(providerData, 'type') || stringFrom(name);
   const isMcp = type.startsWith('mcp_');
   if (!isMcp && !type.endsWith('_call')) return null;
   return {

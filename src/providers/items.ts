@@ -2,6 +2,7 @@
  * Items of OpenAI's Responses and Conversations APIs, to stored messages and back. An item that came as one returns as it was; parts
  * in other layouts become messages, function calls and their outputs.
  */
+import { stringFrom } from '../base/json.ts';
 import { speakerNamed } from '../messages/roles.ts';
 import { classifyPart, roleOfType } from '../messages/tool-parts.ts';
 import { PartRole } from '../contexts/index.ts';
@@ -38,7 +39,7 @@ const PREFIXES: Readonly<Record<string, string>> = { message: 'msg', reasoning: 
 
 /** Start of the id of an item. */
 export function itemPrefix({ type = 'message' }: JsonObject): string {
-  return `${stringOf(PREFIXES, String(type)) || 'item'}_`;
+  return `${stringOf(PREFIXES, stringFrom(type)) || 'item'}_`;
 }
 
 /** Whether the id of a message is also that of its first item. OpenAI would refuse the ids of other frameworks. */

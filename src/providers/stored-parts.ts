@@ -1,4 +1,5 @@
 /** Parses the parts, the speaker and the metadata of a stored message. */
+import { stringFrom } from '../base/json.ts';
 import { speakerNamed, STORED_ROLES, type Speaker } from '../messages/roles.ts';
 import { pairType } from '../messages/tool-parts.ts';
 import {
@@ -53,7 +54,7 @@ export function partAt(
 /** A stored part in a layout that has a `type`. */
 export function readPart(value: JsonObject, text: string, isLegacy = false): StoredPart {
   return fromNative(
-    fromDetail(fromPydantic({ kind: String(pairType(value)), value, text })),
+    fromDetail(fromPydantic({ kind: stringFrom(pairType(value)), value, text })),
     isLegacy,
   );
 }

@@ -3,6 +3,7 @@
  * Turns of one conversation run one at a time, so it first waits for an answer that is being
  * written. If a plan cannot be stored, it reads the log and plans again.
  */
+import { stringFrom } from '../../base/json.ts';
 import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
 import { contextNotFound } from '../../queries/index.ts';
@@ -107,6 +108,6 @@ async function waitForAnswer(
 /** Whether the context has another application or user than the call, and is not shared. */
 function belongsToAnother({ metadata }: ContextInfo, { owner, isShared }: ModelCall): boolean {
   const differs = (name: string) =>
-    name in owner && !['', owner[name]].includes(String(metadata[name] ?? ''));
+    name in owner && !['', owner[name]].includes(stringFrom(metadata[name] ?? ''));
   return !isShared && (differs('app') || differs('user_id'));
 }

@@ -3,6 +3,7 @@
  * only the new message. Both sides are compared as OpenAI's plain items, so the log may be in any
  * layout, and a program may drop reasoning or respell arguments.
  */
+import { stringFrom } from '../../base/json.ts';
 import { settingChanges } from '../../messages/directives.ts';
 import { FILE, itemKey } from '../../messages/item-keys.ts';
 import { speakerNamed } from '../../messages/roles.ts';
@@ -31,7 +32,8 @@ export function itemsOf(messages: readonly ItemMessage[]): Item[] {
     const speaker = speakerNamed(message.role);
     const keys = keysOf(message, speaker);
     // Reasoning and hosted tools are messages of their own in the Responses API.
-    const isEmpty = keys.length === 0 && message.parts.every(({ type }) => /text/.test(`${type}`));
+    const isEmpty =
+      keys.length === 0 && message.parts.every(({ type }) => /text/.test(stringFrom(type)));
     const isAnswer = speaker === 'assistant';
     const items = (isEmpty ? [{ key: speaker }] : keys).map(({ key, callId }: Keyed) => ({
       key,

@@ -2,6 +2,7 @@
  * The prompt when the program keeps the history: the request as it came. A cut keeps some of the
  * request's own messages verbatim, and never adds another message of the log.
  */
+import { stringFrom } from '../../base/json.ts';
 import { dialectOf } from '../../messages/dialects.ts';
 import { listBytes, WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
@@ -139,7 +140,7 @@ export class OwnPrompt extends Prompt {
 }
 
 function isSummary({ parts: [part] }: ItemMessage): boolean {
-  return String(part?.['text']).startsWith(SUMMARY_PREFIX);
+  return stringFrom(part?.['text']).startsWith(SUMMARY_PREFIX);
 }
 
 /** A window of the Responses API has its system prompt elsewhere. */

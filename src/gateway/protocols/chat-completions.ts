@@ -1,6 +1,6 @@
 /** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
 import { parseExact } from '../../base/exact-json.ts';
-import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, listIn, stringFrom, type JsonObject } from '../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
@@ -95,7 +95,7 @@ function messageOf(message: JsonObject): ItemMessage {
   if (Array.isArray(fields['content'])) fields['content'] = fields['content'].map(typedPart);
   const parts = chatParts(fields, (field) => JSON.stringify(fields[field]), '');
   return {
-    role: role === 'function' ? 'tool' : String(role),
+    role: role === 'function' ? 'tool' : stringFrom(role),
     parts: parts.map(({ json }) => typedPart(parseExact(json))),
   };
 }
@@ -113,8 +113,10 @@ function chatMessageOf(parts: readonly JsonObject[]): JsonObject {
     for (const [name, value] of Object.entries(asObject(fields))) {
       message[name] = type === 'reasoning' && value === true ? text : value;
     }
-    if (type === 'text') message['content'] = `${message['content'] ?? ''}${text}`;
-    else if (type === 'refusal') message['refusal'] = `${message['refusal'] ?? ''}${refusal}`;
+    if (type === 'text')
+      message['content'] = stringFrom(message['content'] ?? '') + stringFrom(text);
+    else if (type === 'refusal')
+      message['refusal'] = stringFrom(message['refusal'] ?? '') + stringFrom(refusal);
     else if (type === 'function' || type === 'custom') calls.push(part);
   }
   return calls.length === 0 ? message : { ...message, tool_calls: calls };

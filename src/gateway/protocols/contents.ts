@@ -2,7 +2,14 @@
  * The texts and files in the messages of any API. Each can be replaced by a note, so roles, calls and
  * results stay in their places and the request stays valid.
  */
-import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
+import {
+  asObject,
+  isObject,
+  listIn,
+  parseOr,
+  stringFrom,
+  type JsonObject,
+} from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { Medium } from '../../models/index.ts';
@@ -91,7 +98,9 @@ export function isDeclined(
 }
 
 function isAnswer({ value: { role, type } }: WireMessage): boolean {
-  return role === undefined ? !/_(?:output|response)$/.test(String(type)) : role === 'assistant';
+  return role === undefined
+    ? !/_(?:output|response)$/.test(stringFrom(type))
+    : role === 'assistant';
 }
 
 /** Null removes the message. */
@@ -99,7 +108,7 @@ function withNotes(message: JsonObject, drops: Drops): JsonObject | null {
   const { role, type, encrypted_content: encrypted } = message;
   if (type === 'reasoning')
     return typeof encrypted === 'string' && drops('reasoning', encrypted) ? null : message;
-  if (role === undefined || speakerNamed(String(role)) !== 'system')
+  if (role === undefined || speakerNamed(stringFrom(role)) !== 'system')
     return holderWithNotes(message, drops);
   // A model without its instructions could do harm.
   return holderWithNotes(

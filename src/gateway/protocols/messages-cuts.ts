@@ -1,6 +1,6 @@
 /** Keeps a request of the Messages API valid when it has only a part of its conversation. */
 import { isDirectiveKind } from '../../messages/directives.ts';
-import { asObject, isObject, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, stringFrom, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import { RECALLED_OPENING } from '../../messages/quoted-text.ts';
 import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
@@ -66,7 +66,8 @@ export function withNotesPlaced(list: MessageList): MessageList {
     placed.push(message);
     const last = blocksOf(content).at(-1);
     if (role !== 'system')
-      mayFollow = role === 'user' || (isObject(last) && String(last['type']).endsWith('_result'));
+      mayFollow =
+        role === 'user' || (isObject(last) && stringFrom(last['type']).endsWith('_result'));
   }
   placeNotes();
   return placed;
@@ -79,7 +80,8 @@ function setsEffort({ value }: WireMessage): boolean {
 export function withFreshThinking(list: MessageList, count: number): MessageList {
   const answers = list.flatMap(({ value }, i) => (value['role'] === 'assistant' ? i : []));
   const freshStart = answers[Math.max(0, answers.length - count)] ?? list.length;
-  const withoutThinking = (block: JsonObject) => (isReasoning(`${block['type']}`) ? null : block);
+  const withoutThinking = (block: JsonObject) =>
+    isReasoning(stringFrom(block['type'])) ? null : block;
   return [...withBlocks(list.slice(0, freshStart), withoutThinking), ...list.slice(freshStart)];
 }
 

@@ -1,5 +1,5 @@
 /** Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block as a part. */
-import { asObject, isObject, parseOr, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, parseOr, stringFrom, type JsonObject } from '../../base/json.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { withoutMarks } from './cache-marks.ts';
@@ -104,7 +104,7 @@ function sentMessageOf(message: JsonObject): SentMessage {
 
 /** Takes any object: the upstream judges it. Cache marks move, so only the spelling has them. */
 function messageOf({ role, content }: JsonObject): ItemMessage {
-  return { role: String(role), parts: blocksOf(content).map(typedPart).map(withoutMarks) };
+  return { role: stringFrom(role), parts: blocksOf(content).map(typedPart).map(withoutMarks) };
 }
 
 /** The blocks of `system` that the model reads. */
@@ -120,6 +120,7 @@ function isAttribution(text: unknown): boolean {
 /** The window's system prompt; null if the request has the same, with its own marks. */
 function systemOf({ system }: JsonObject, { fields }: Window): readonly JsonObject[] | null {
   const stored = fields.system ?? null;
-  const textOf = (blocks: readonly JsonObject[]) => blocks.map(({ text }) => text).join('\n\n');
+  const textOf = (blocks: readonly JsonObject[]) =>
+    blocks.map(({ text }) => stringFrom(text ?? '')).join('\n\n');
   return stored === null || textOf(stored) === textOf(promptBlocks(system)) ? null : stored;
 }

@@ -1,5 +1,5 @@
 /** The rules that OpenAI's APIs have in common. */
-import { asObject, isObject, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, numberFrom, stringFrom, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import { leastTokensIn } from '../../models/index.ts';
 import type { Protocol } from './protocol.ts';
@@ -35,7 +35,7 @@ export const openai = {
   },
   isStreamed: ({ stream }) => stream === true,
   roomOf({ max_completion_tokens, max_output_tokens, max_tokens, tools = '', instructions = '' }) {
-    const asked = Number(max_completion_tokens ?? max_output_tokens ?? max_tokens);
+    const asked = numberFrom(max_completion_tokens ?? max_output_tokens ?? max_tokens);
     const fixedChars = JSON.stringify([loadedTools(tools), instructions]).length;
     return { answerTokens: asked > 0 ? asked : null, fixedChars };
   },
@@ -49,7 +49,7 @@ export const openai = {
     // Anthropic's form also comes in Chat Completions, for LiteLLM.
     const edits = [isObject(given) ? given['edits'] : given].flat().filter(isObject);
     // Claude Code names the edit of thinking in every request, and that bounds no history.
-    return edits.some(({ type }) => !String(type).startsWith('clear_thinking'));
+    return edits.some(({ type }) => !stringFrom(type).startsWith('clear_thinking'));
   },
   leastTokensOf(messages, { system, instructions } = {}) {
     const items = messages.map(({ value }) => value);

@@ -1,6 +1,6 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
 import { ApiError } from '../../base/errors.ts';
-import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, listIn, stringFrom, type JsonObject } from '../../base/json.ts';
 import { lazyMap } from '../lazy-map.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
@@ -48,7 +48,7 @@ export const responses: Protocol = {
   stateOf,
   changesOf({ model, include }) {
     const given = Array.isArray(include) ? include : [];
-    const needsReasoning = THINKS.test(String(model)) && !given.includes(REASONING);
+    const needsReasoning = THINKS.test(stringFrom(model)) && !given.includes(REASONING);
     const stateless = { store: false, ...WITHOUT_STATE };
     return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
   },
@@ -105,7 +105,7 @@ export const responses: Protocol = {
     const events = [
       { type: 'response.created', response: started },
       ...(response['output'] as JsonObject[]).flatMap(eventsOfItem),
-      { type: `response.${response['status'] ?? 'completed'}`, response },
+      { type: `response.${stringFrom(response['status'] ?? 'completed')}`, response },
     ];
     return events.map((event, sequence_number) => ({
       event: event.type,
@@ -119,7 +119,7 @@ export const responses: Protocol = {
 };
 
 function isOutput({ value: { type } }: WireMessage): boolean {
-  return String(type).endsWith('_output');
+  return stringFrom(type).endsWith('_output');
 }
 
 function stateOf(request: JsonObject): RequestState {

@@ -24,7 +24,7 @@ import { dialectOf } from '../../messages/dialects.ts';
 import { isStartNote } from '../../messages/message-texts.ts';
 import { asTyped } from '../../messages/native-parts.ts';
 import { COUNTED_ITEM } from '../../messages/tool-parts.ts';
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { isObject, stringFrom, type JsonObject } from '../../base/json.ts';
 
 export const NESTED_MEDIA_CHARS = 4000;
 /** The model reads the plain text: about 4 bytes a token, and base64 takes a third more. As text it would count three times as much. */
@@ -80,7 +80,7 @@ function partTokens(part: PartDraft, count: (text: string) => number): number {
   const { content } = part.value;
   if (part.kind === 'message' && typeof content === 'string') return count(content);
   if (part.kind === 'message' && Array.isArray(content) && content.every(isObject)) {
-    return content.reduce((sum, value) => sum + partTokens({ ...part, kind: String(value['type']), value }, count), 0);
+    return content.reduce((sum, value) => sum + partTokens({ ...part, kind: stringFrom(value['type']), value }, count), 0);
   }
   const text = plainText(part);
   if (text !== null) return count(text);

@@ -1,6 +1,6 @@
 /** Chat Completions, as the stand-in serves it. */
 import { randomUUID } from 'node:crypto';
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { isObject, stringFrom, type JsonObject } from '../../base/json.ts';
 import { MODEL, textOf, wordsOf, type EchoApi, type Message, type Reply } from './reply.ts';
 
 const LIMIT = { type: ['integer', 'null'], minimum: 1 };
@@ -51,7 +51,7 @@ export const chatCompletions: EchoApi = {
 };
 
 function messageOf({ role, content, tool_calls: calls }: JsonObject): Message {
-  return { role: String(role), text: textOf(content) + (calls ? JSON.stringify(calls) : '') };
+  return { role: stringFrom(role), text: textOf(content) + (calls ? JSON.stringify(calls) : '') };
 }
 
 function headOf(object: string): JsonObject {

@@ -1,6 +1,6 @@
 /** Anthropic's Messages API, as the stand-in serves it. */
 import { randomUUID } from 'node:crypto';
-import type { JsonObject } from '../../base/json.ts';
+import { stringFrom, type JsonObject } from '../../base/json.ts';
 import { MODEL, textOf, wordsOf, type EchoApi, type Reply } from './reply.ts';
 
 export const messages: EchoApi = {
@@ -18,7 +18,7 @@ export const messages: EchoApi = {
     messages: [
       ...(system ? [{ role: 'system', content: system }] : []),
       ...(sent as JsonObject[]),
-    ].map(({ role, content }) => ({ role: String(role), text: textOf(content) })),
+    ].map(({ role, content }) => ({ role: stringFrom(role), text: textOf(content) })),
     tools,
     outputTokensMax: (max_tokens ?? null) as number | null,
   }),

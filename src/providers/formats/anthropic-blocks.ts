@@ -1,4 +1,5 @@
 /** Anthropic's blocks for content and tool results, and the sources that citations refer to. Sources of the rules: as in anthropic.ts. */
+import { numberFrom } from '../../base/json.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { IMAGES, fileText } from '../content.ts';
 import { isBlank, mediaNote } from '../conversation.ts';
@@ -158,7 +159,7 @@ export function hasSource(citation: JsonObject, sent: Sent): boolean {
   const type = ['document', 'search_result'].find((name) => `${name}_index` in citation);
   if (type === undefined) return sent.has(`page ${stringOf(citation, 'url')}`);
   const title = stringOf(citation, type === 'document' ? 'document_title' : 'title');
-  return sent.get(`${type} ${Number(citation[`${type}_index`])}`) === title;
+  return sent.get(`${type} ${numberFrom(citation[`${type}_index`])}`) === title;
 }
 
 function titleOf(name: string): string | null {

@@ -2,6 +2,7 @@
  * Amazon Bedrock's Converse: `system` and `messages`, whose roles alternate. Files are base64, as
  * in its JSON. Shapes are those of botocore; other rules are errors that users report.
  */
+import { stringFrom } from '../../base/json.ts';
 import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../messages/native-parts.ts';
 import { IMAGES, fileText } from '../content.ts';
 import { isBlank, mediaNote, withoutTrailingSpace } from '../conversation.ts';
@@ -99,7 +100,9 @@ class BedrockWriter extends BlockWriter {
       const [place = {}] = Object.values(objectOf(citation, 'location') ?? {}).filter(isObject);
       const kind = 'documentIndex' in place ? 'document' : 'searchResult';
       const index = place[`${kind}Index`];
-      return index === undefined || this.sent.get(`${kind} ${index}`) === citation['title'];
+      return (
+        index === undefined || this.sent.get(`${kind} ${stringFrom(index)}`) === citation['title']
+      );
     });
     return isFound ? blockOf(part.native, 'citationsContent') : null;
   }
@@ -129,7 +132,7 @@ class BedrockWriter extends BlockWriter {
     if (kind === undefined) return block;
     const fields = memberText(block, kind) ?? '{}';
     const isDocument = kind === 'document';
-    const given = String(JSON.parse(memberText(fields, isDocument ? 'name' : 'title') ?? '""'));
+    const given = stringFrom(JSON.parse(memberText(fields, isDocument ? 'name' : 'title') ?? '""'));
     const name = isDocument ? this.#documentName(given) : given;
     const index = Number(this.sent.get(kind) ?? 0);
     this.sent.set(kind, String(index + 1));

@@ -1,4 +1,5 @@
 /** Messages of Anthropic's Messages API as they were spelt. */
+import { stringFrom } from '../../base/json.ts';
 import { isReasoning } from '../../contexts/index.ts';
 import {
   isBlank,
@@ -54,7 +55,7 @@ function isRefusedCall(item: AssistantItem): boolean {
 function sentBack({ message, isAnswer }: Source, lacksThinking: boolean): JsonObject {
   if (!Array.isArray(message['content']) || (!isAnswer && !lacksThinking)) return message;
   const blocks = objectsOf(message, 'content').filter(({ type, text }) =>
-    type === 'text' ? !isBlank(String(text)) : !lacksThinking || !isReasoning(String(type)),
+    type === 'text' ? !isBlank(stringFrom(text)) : !lacksThinking || !isReasoning(stringFrom(type)),
   );
   const content = blocks.map((block) => {
     if (!Array.isArray(block['citations'])) return block;
@@ -68,7 +69,7 @@ function sentBack({ message, isAnswer }: Source, lacksThinking: boolean): JsonOb
 function saysSomething({ role, content }: JsonObject): boolean {
   if (role === 'system' || !Array.isArray(content)) return true;
   const last: unknown = content.at(-1);
-  return isObject(last) && !isReasoning(String(last['type']));
+  return isObject(last) && !isReasoning(stringFrom(last['type']));
 }
 
 /** Whether the request has the sources that the blocks cite, and the code that made their calls. */

@@ -8,7 +8,7 @@
  *
  * `$0.text` is a member of a part. A string that begins with `$` gets a second one.
  */
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { isObject, stringFrom, type JsonObject } from '../../base/json.ts';
 
 /** The member of a message's metadata. */
 export const SPELLING = 'fastpaca_spelling';
@@ -63,7 +63,7 @@ export function speltMessageOf(
   const message = fill(spelling['message']);
   if (!isWhole || !isObject(message)) return null;
   return {
-    for: String(spelling['for']),
+    for: stringFrom(spelling['for']),
     message,
     isAnswer: spelling['isAnswer'] === true || undefined,
     followsReasoning: spelling['followsReasoning'] === true || undefined,

@@ -1,4 +1,5 @@
 /** Items of the Responses API as they were spelt. */
+import { stringFrom } from '../../base/json.ts';
 import {
   isClientCall,
   type MessageRun,
@@ -75,6 +76,6 @@ function remember({ message, seq }: Source, sent: Sent): void {
   sent.set('item');
   sent.set(LAST_SEQ, String(seq));
   if (typeof id === 'string' && id !== '') sent.set(`id ${id}`);
-  if (type === 'program') sent.set(`program ${callId}`);
-  if (type === 'tool_search_call') sent.set(`search ${callId ?? ''}`);
+  if (type === 'program') sent.set(`program ${stringFrom(callId)}`);
+  if (type === 'tool_search_call') sent.set(`search ${stringFrom(callId ?? '')}`);
 }

@@ -61,6 +61,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cluster/versions',
       'contexts/window-cluster',
       'gateway/apps/daily-limit',
+      'gateway/calls/odd-values',
       'ingest/large-texts',
       'jobs/disk-pressure',
       'jobs/erasure-files',
