@@ -43,7 +43,8 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const shown = userMessages(window.slice(0, shownAnswers[0])).map(({ key }) => key);
   const asked = userMessages(request);
   const openingEnd = answers[0] ?? 0;
-  const tasks = keptTasks(request, { asked, shown, openingEnd, tailStart, budget });
+  const layout = { asked, shown, openingEnd, tailStart, budget };
+  const tasks = keptTasks(request, layout);
   const kept = new Set(alternates ? tasks.slice(-1) : tasks);
 
   // The questions of the oldest answer that stays. The window may have them in other words.
@@ -53,11 +54,7 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   for (const { index, key } of asked) {
     if (index >= newestQuestion || (index >= turnStart && shown.includes(key))) kept.add(index);
   }
-  const order = asked.map(({ index }) => index);
-  const firstTask = order.findLast((index) => index < openingEnd) ?? 0;
-  const queue = new TaskQueue(order.filter((index) => index >= firstTask));
-  const lost = order.filter((index) => index < tailStart && !kept.has(index));
-  for (const index of lost.flatMap((task) => queue.remove(task))) kept.delete(index);
+  for (const index of outdatedTasks(kept, layout)) kept.delete(index);
   // Such a template needs an answer between the task and the next question.
   const parted = alternates ? [...kept].toSorted((a, b) => a - b).slice(1) : [];
   const steps = parted.map((index) => index - 1).filter((index) => !kept.has(index));
@@ -102,6 +99,18 @@ function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, bud
   const isFull = tokensOf(past) > room;
   if (isFull) tasks.splice(0, Math.max(start, Math.min(lost, tasks.length - 1)));
   return [...rules, ...tasks].map(({ index }) => index);
+}
+
+/** The indexes of the tasks before one that is neither kept nor in the tail. */
+function outdatedTasks(
+  kept: ReadonlySet<number>,
+  { asked, openingEnd, tailStart }: Layout,
+): number[] {
+  const indexes = asked.map(({ index }) => index);
+  const firstTask = indexes.findLast((index) => index < openingEnd) ?? 0;
+  const queue = new TaskQueue(indexes.filter((index) => index >= firstTask));
+  const lost = indexes.filter((index) => index < tailStart && !kept.has(index));
+  return lost.flatMap((index) => queue.remove(index));
 }
 
 /** Questions, and remarks: words of the user beside results, as after an interruption. */

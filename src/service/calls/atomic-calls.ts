@@ -49,6 +49,7 @@ export interface AtomicCallsOptions {
   readonly attachments: Pick<Attachments, 'store' | 'findStored'>;
   readonly propose: (id: string, command: Uint8Array, client: ClientName) => Promise<Reply>;
   readonly ingest: Pick<Ingest, 'unencoded'>;
+  readonly commandFormat: () => number | Promise<number>;
   /** Undefined while the cluster keeps no authors. */
   readonly originOf: (from: Requester | undefined) => Promise<Origin | undefined>;
   /** The record without what the cluster's format lacks. */
@@ -267,8 +268,12 @@ export class AtomicCalls {
     }
   }
 
-  #propose(command: Command, client: ClientName): Promise<Reply> {
-    const format = command.type === 'call_begin' ? FACTS_FORMAT : CALL_FORMAT;
+  async #propose(command: Command, client: ClientName): Promise<Reply> {
+    // The format of a turn's beginning chooses the rules for the context's tasks.
+    const format =
+      command.type === 'call_begin'
+        ? Math.max(FACTS_FORMAT, await this.#options.commandFormat())
+        : CALL_FORMAT;
     return this.#options.propose(
       command.context,
       packCommand(encodeCommand(command, format)),
