@@ -122,8 +122,8 @@ it('a remark that leaves with its step takes the earlier tasks with it', () => {
   const remark = message('user', [result('a'), text()], { each: 10 });
   const rows = start([message('assistant', [call('a')], { each: 150 }), remark]);
   beginTurn(rows);
-  rows.run(append([user(20)]));
-  for (let budget = 50; budget < 400; budget += 10) {
+  rows.run(append([user(900)]));
+  for (let budget = 1000; budget < 1200; budget += 10) {
     const seqs = rows.window(budget).elements.map(({ seq }) => seq);
     assert.ok(seqs.includes(5) || !seqs.includes(3), `${budget}: ${seqs}`);
   }

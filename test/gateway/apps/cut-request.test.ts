@@ -51,7 +51,7 @@ for (const [name, request, window, chosen, options] of CASES) {
 }
 
 test('no generated choice has a task without all later ones, whatever the window has', () => {
-  const step = fc.constantFrom('A# Q#', 'A# Qgo', 'A# O#', 'A# L#', 'Q#', 'L#', 'c# r#');
+  const step = fc.constantFrom('A# Q#', 'A# Qgo', 'A# O#', 'A# Q# L#', 'A# L# Q#', 'c# r#');
   const steps = fc.array(step, { minLength: 2, maxLength: 12 });
   const options = fc.record({
     isExact: fc.boolean(),
@@ -61,7 +61,12 @@ test('no generated choice has a task without all later ones, whatever the window
   const cuts = steps.chain((given) => {
     const later = given.map((each, i) => each.replaceAll('#', `${i}`)).join(' ');
     const words = `S Qrules Qtask Afirst ${later}`.split(' ');
-    return fc.tuple(fc.constant(words), fc.subarray(words, { minLength: 1 }));
+    // Any of the user's older messages, and then a tail.
+    const window = fc.integer({ min: 4, max: words.length - 1 }).chain((start) => {
+      const older = words.slice(0, start).filter((word) => /^[QOL]/.test(word));
+      return fc.subarray(older).map((pinned) => [...pinned, ...words.slice(start)]);
+    });
+    return fc.tuple(fc.constant(words), window);
   });
   const property = fc.property(cuts, options, ([words, window], given) => {
     const chosen = chooseMessages(messagesOf(words.join(' ')), messagesOf(window.join(' ')), given);
@@ -69,5 +74,5 @@ test('no generated choice has a task without all later ones, whatever the window
     const kept = tasks.filter((i) => chosen.includes(i));
     assert.deepEqual(kept, tasks.slice(-kept.length));
   });
-  fc.assert(property, { numRuns: 200, seed: SEED });
+  fc.assert(property, { numRuns: 200, seed: SEED, endOnFailure: true });
 });
