@@ -34,7 +34,7 @@ function play(
     const { status } = await post(name, { model: name, messages: request }, headers);
     const own = new Set(request.map((message) => JSON.stringify(message)));
     assert.ok(got().every((message) => own.has(JSON.stringify(message))));
-    assert.deepEqual([got()[0], got()[1], got().at(-1)], [request[0], request[1], request.at(-1)]);
+    assert.deepEqual([got()[0], got().at(-1)], [request[0], request.at(-1)]);
     state.history = [...request, assistant(telling(`A${state.turns}`))];
     return { status, isWhole: got().length === request.length };
   };

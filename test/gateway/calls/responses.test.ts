@@ -70,7 +70,7 @@ test('a history without its reasoning is cut as the window is', async () => {
   assert.doesNotMatch(JSON.stringify(sent()['input']), /"1 word/);
 });
 
-test('the messages before the first answer stay, also under a later policy', async () => {
+test('the rules before the first task stay, also under a later policy', async () => {
   const input = [user('Rules'), user('Task')];
   const budget = { 'fastpaca-budget': '1000' };
   await client('rules', { defaultHeaders: budget }).responses.create({ model: 'gpt-4o', input });
@@ -78,8 +78,8 @@ test('the messages before the first answer stay, also under a later policy', asy
     const named = client('rules', { defaultHeaders: { ...budget, 'fastpaca-policy': strategy } });
     for (let i = 0; i < 4; i++)
       await turn(`${strategy} ${i} ${'word '.repeat(400)}`, 'A', {}, named);
-    assert.deepEqual(textsOf(sent()['input']).slice(0, 2), ['Rules', 'Task']);
-    assert.doesNotMatch(JSON.stringify(sent()['input']), new RegExp(`${strategy} 0`));
+    assert.equal(textsOf(sent()['input'])[0], 'Rules');
+    assert.doesNotMatch(JSON.stringify(sent()['input']), new RegExp(`Task|${strategy} 0`));
     const policy = { strategy, config: { pin_first_messages: true } };
     assert.partialDeepStrictEqual(await get('rules'), { policy });
   }

@@ -119,8 +119,8 @@ test('a window has the messages of its request as the request spells them', asyn
     const prompt = { role: 'system', content: 'S', turn: i };
     const sent = [prompt, ...history, question];
     const got = await chat('moved', sent, { headers: SMALL, answer: { content: `A${i}`, own: 1 } });
-    // The first message is pinned, so a gap may follow it.
-    assert.deepEqual([got[0], textsOf(got)[1]], [prompt, long('0')]);
+    // The oldest task may be pinned, so a gap may follow it.
+    assert.deepEqual([got[0], got.at(-1)], [prompt, question]);
     assert.deepEqual(got.slice(2), sent.slice(sent.length + 2 - got.length));
     assert.ok(got.length < 10);
     history.push(user(long(`${i}`)), { role: 'assistant', content: [text(`A${i}`)] });
