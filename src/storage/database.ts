@@ -21,12 +21,13 @@ const LARGE_BYTES = 1024 ** 3;
 const ROWS_PER_READ = 1000;
 const READ_AHEAD_BYTES = 1024 * 1024;
 const POLL_MS = 5;
+/** No row has these keys, and all rows lie between them. */
+const BEFORE_ALL = Uint8Array.of(1);
+const AFTER_ALL = Uint8Array.of(0xff);
 
 /** Tracks its open iterators: each keeps the rows and the files that it can see. */
 export class Database extends Level<Uint8Array, Uint8Array> {
-  upperLevelBytesMax = Number.POSITIVE_INFINITY;
   readonly #iterators = new Set<Resource>();
-  #rangeCompactions = 0;
 
   override attachResource(resource: Resource): void {
     super.attachResource(resource);
@@ -39,12 +40,7 @@ export class Database extends Level<Uint8Array, Uint8Array> {
   }
 
   override async compactRange(start: Uint8Array, end: Uint8Array): Promise<void> {
-    this.#rangeCompactions++;
-    try {
-      await super.compactRange(start, end);
-    } finally {
-      this.#rangeCompactions--;
-    }
+    await super.compactRange(start, end);
     await this.#emptyInfoLog();
   }
 
@@ -58,16 +54,16 @@ export class Database extends Level<Uint8Array, Uint8Array> {
     }
   }
 
-  /**
-   * True while writes must wait. The compaction of a range merges level 0 into level 1 until no new table has arrived
-   * meanwhile. LevelDB slows writes only for level 0, so level 1 would grow until its next copy fills the disk.
-   */
-  get isBehind(): boolean {
-    return this.#rangeCompactions > 0 && upperLevelBytes(this) > this.upperLevelBytesMax;
+  /** Merges the memtable and level 0 into level 1, which LevelDB does by itself only at four tables. */
+  async mergeLevel0(): Promise<void> {
+    // With these deletions, the next table overlaps all others in level 0, and takes them along.
+    await this.batch().del(BEFORE_ALL).del(AFTER_ALL).write({ sync: true });
+    await this.compactRange(AFTER_ALL, AFTER_ALL);
   }
 
-  async caughtUp(): Promise<void> {
-    while (this.isBehind) await sleep(POLL_MS);
+  /** Throws if a compaction has failed, which LevelDB tells only a write. */
+  async assertWritable(): Promise<void> {
+    await this.batch().del(AFTER_ALL).write({ sync: true });
   }
 
   /** Waits for the open iterators, writes the memtable to a table, and deletes obsolete files. */
@@ -82,11 +78,10 @@ export class Database extends Level<Uint8Array, Uint8Array> {
 interface OpenOptions {
   readonly writeBufferSize?: number;
   readonly maxFileSize?: number;
-  readonly upperLevelBytesMax?: number;
   readonly createIfMissing: boolean;
 }
 
-export async function openDatabase(location: string, { upperLevelBytesMax, ...options }: OpenOptions): Promise<Database> {
+export async function openDatabase(location: string, options: OpenOptions): Promise<Database> {
   const db = new Database(location, {
     ...options,
     keyEncoding: 'view',
@@ -98,7 +93,6 @@ export async function openDatabase(location: string, { upperLevelBytesMax, ...op
     // A compaction makes a system call for each block. Reads touch only their part of a block, as tables are mapped.
     blockSize: 32 * 1024,
   });
-  if (upperLevelBytesMax !== undefined) db.upperLevelBytesMax = upperLevelBytesMax;
   await db.open();
   // The `LOG` of the last run, which may have ended within a compaction.
   await rm(join(location, 'LOG.old'), { force: true });
@@ -115,11 +109,16 @@ export async function sizeOf(db: Database): Promise<number> {
   return sizes.reduce((sum, size) => sum + size, tables);
 }
 
-/** Bytes of the levels 0 and 1, which LevelDB merges in one step. */
-export function upperLevelBytes(db: Database): number {
+/** Bytes of a level's tables, rounded to mebibytes. */
+export function levelBytes(db: Database, level: number): number {
   // The first columns are level, files and mebibytes.
-  const levels = [...db.getProperty('leveldb.stats').matchAll(/^ +[01] +\d+ +(\d+)/gm)];
-  return levels.reduce((sum, [, mebibytes]) => sum + Number(mebibytes) * 1024 * 1024, 0);
+  const [, mebibytes = 0] = new RegExp(`^ +${level} +\\d+ +(\\d+)`, 'm').exec(db.getProperty('leveldb.stats')) ?? [];
+  return Number(mebibytes) * 1024 * 1024;
+}
+
+/** Bytes of the memtables and of the levels 0 and 1. One compaction may copy them all before it deletes any. */
+export function upperLevelBytes(db: Database): number {
+  return Number(db.getProperty('leveldb.approximate-memory-usage')) + levelBytes(db, 0) + levelBytes(db, 1);
 }
 
 /** A row; undefined if there is none, null if LevelDB reports its file as corrupt. */

@@ -5,7 +5,8 @@
 import { open, rename, rm, stat } from 'node:fs/promises';
 import { randomFillSync } from 'node:crypto';
 import { join } from 'node:path';
-import { measureVolume } from './volume.ts';
+import { sizeOf, upperLevelBytes, type Database } from './database.ts';
+import { measureVolume, RESTING_UPPER_LEVEL_BYTES, type VolumeLimits } from './volume.ts';
 
 /** 'soft': refuse new data. 'hard': stop writing; final once the ballast is released. */
 export type SpaceState = 'ok' | 'soft' | 'hard';
@@ -25,6 +26,8 @@ const STEP_BYTES = 1024 * 1024;
  * its end, its old tables stay until the next has ended.
  */
 const WANTED_BYTES_MIN = 64 * 1024 * 1024;
+/** Tables that a usual compaction of a lower level writes before it deletes any. */
+const COMPACTION_TABLES = 12;
 
 export class DiskSpace {
   state: SpaceState = 'ok';
@@ -32,15 +35,16 @@ export class DiskSpace {
   totalBytes = 0;
   /** Size of LevelDB's files. */
   dataBytes = 0;
+  upperLevelBytes = 0;
   private readonly directory: string;
   private readonly ballast: string;
-  private readonly options: DiskSpaceOptions;
-  private readonly sizeOfData: () => Promise<number>;
+  private readonly options: DiskSpaceOptions & { limits: VolumeLimits };
+  private readonly db: Database;
   private timer: NodeJS.Timeout | null = null;
   private isReleased = false;
 
-  constructor(directory: string, options: DiskSpaceOptions, sizeOfData: () => Promise<number>) {
-    this.sizeOfData = sizeOfData;
+  constructor(directory: string, db: Database, options: DiskSpaceOptions & { limits: VolumeLimits }) {
+    this.db = db;
     this.directory = directory;
     this.ballast = join(directory, 'ballast');
     this.options = options;
@@ -64,19 +68,47 @@ export class DiskSpace {
   }
 
   async measure(): Promise<void> {
-    const volume = await measureVolume(this.directory);
-    this.freeBytes = volume.freeBytes;
-    this.totalBytes = volume.totalBytes;
-    const { freeSoftBytes, freeHardBytes } = this.options;
+    this.refresh();
+    this.dataBytes = await sizeOf(this.db);
+  }
+
+  /** Measures all but `dataBytes`. */
+  refresh(): void {
+    this.upperLevelBytes = upperLevelBytes(this.db);
+    try {
+      const volume = measureVolume(this.directory);
+      this.freeBytes = volume.freeBytes;
+      this.totalBytes = volume.totalBytes;
+    } catch {
+      this.state = 'hard';
+      return;
+    }
     // The space of the ballast is for stopping, not for going on.
-    this.state = this.isReleased || this.freeBytes < freeHardBytes ? 'hard' : this.freeBytes < freeSoftBytes ? 'soft' : 'ok';
-    this.dataBytes = await this.sizeOfData();
+    if (this.isReleased || this.freeBytes < this.hardBytes) this.state = 'hard';
+    else this.state = this.freeBytes < this.options.freeSoftBytes ? 'soft' : 'ok';
+  }
+
+  /** The hard limit. It rises if another program has taken the room for which the upper levels were admitted. */
+  private get hardBytes(): number {
+    return Math.max(this.options.freeHardBytes, this.upperLevelBytes - RESTING_UPPER_LEVEL_BYTES);
+  }
+
+  /** The upper levels may hold a third of the writable space: two copies, and as much again of new writes. */
+  get upperLevelBytesMax(): number {
+    return Math.max(RESTING_UPPER_LEVEL_BYTES, Math.min(this.options.limits.upperLevelBytes, this.writableBytes / 3));
+  }
+
+  /** Measures whether a compaction fits. One that fills the disk would end the process. */
+  canCompact(): boolean {
+    this.refresh();
+    const lowerLevelBytes = Math.min(this.dataBytes, COMPACTION_TABLES * this.options.limits.tableBytes);
+    return this.freeBytes >= Math.max(this.upperLevelBytes, lowerLevelBytes);
   }
 
   /** True if a new start would find the state 'ok', ballast included. */
   get hasRoom(): boolean {
     const { freeSoftBytes, ballastBytes } = this.options;
-    return this.freeBytes >= freeSoftBytes + ballastBytes;
+    return this.freeBytes >= Math.max(freeSoftBytes, this.hardBytes) + ballastBytes;
   }
 
   /** True if a new start, without a ballast, could delete rows for a while before the state is 'hard' again. */

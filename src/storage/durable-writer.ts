@@ -9,6 +9,7 @@
  */
 import { messageOf } from '../base/errors.ts';
 import type { Database } from './database.ts';
+import type { Throttle } from './throttle.ts';
 
 /** Collects the rows of a batch. Copies keys and values at once: callers may reuse their buffers. */
 export interface RowSink {
@@ -25,14 +26,42 @@ interface Job {
   readonly done: (error: Error | null) => void;
 }
 
+interface WriterOptions {
+  readonly throttle: Pick<Throttle, 'admit'>;
+  /** Called once, before the failed jobs are. */
+  readonly onError: (error: Error) => void;
+  /** Gets the duration of each batch. */
+  readonly onSynced: (ms: number) => void;
+}
+
 /** Bulk work in a batch with urgent jobs, and in a batch of its own. */
 const BULK_BESIDE_URGENT_BYTES = 256 * 1024;
 const BULK_ALONE_BYTES = 1024 * 1024;
+
+class CountingSink implements RowSink {
+  bytes = 0;
+  private readonly batch: RowSink;
+
+  constructor(batch: RowSink) {
+    this.batch = batch;
+  }
+
+  put(key: Uint8Array, value: Uint8Array): void {
+    this.bytes += key.length + value.length;
+    this.batch.put(key, value);
+  }
+
+  del(key: Uint8Array): void {
+    this.bytes += key.length;
+    this.batch.del(key);
+  }
+}
 
 export class DurableWriter {
   /** `lastBatchMs` includes the sync and any wait for a compaction; `batchStartedAt` is 0 while no batch is in flight. */
   readonly stats = { rows: 0, lastBatchMs: 0, batchStartedAt: 0 };
   private readonly db: Database;
+  private readonly throttle: WriterOptions['throttle'];
   private readonly onError: (error: Error) => void;
   private readonly onSynced: (ms: number) => void;
   private readonly urgent: Job[] = [];
@@ -41,9 +70,9 @@ export class DurableWriter {
   private onIdle: (() => void)[] = [];
   private failed: Error | null = null;
 
-  /** `onError` is called once, before the failed jobs are. `onSynced` gets the duration of each batch. */
-  constructor(db: Database, onError: (error: Error) => void, onSynced: (ms: number) => void) {
+  constructor(db: Database, { throttle, onError, onSynced }: WriterOptions) {
     this.db = db;
+    this.throttle = throttle;
     this.onError = onError;
     this.onSynced = onSynced;
   }
@@ -95,10 +124,11 @@ export class DurableWriter {
     stats.batchStartedAt = performance.now();
     try {
       const batch = this.db.batch();
-      for (const job of jobs) job.encode(batch);
+      const sink = new CountingSink(batch);
+      for (const job of jobs) job.encode(sink);
       stats.rows += batch.length;
       const write = (): Promise<void> => batch.write({ sync: true });
-      const written = this.db.isBehind ? this.db.caughtUp().then(write) : write();
+      const written = this.throttle.admit(sink.bytes)?.then(write) ?? write();
       written.then(
         () => this.finish(jobs),
         (error: unknown) => this.fail(error),

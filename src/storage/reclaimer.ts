@@ -13,7 +13,7 @@
  */
 import type { GroupId } from '../../raft/types.ts';
 import { Job, type JobLog } from '../base/job.ts';
-import { upperLevelBytes, type Database } from './database.ts';
+import type { Database } from './database.ts';
 import { slotKey, Space } from './disk-format.ts';
 import type { DiskSpace } from './disk-space.ts';
 import type { DurableWriter } from './durable-writer.ts';
@@ -27,8 +27,6 @@ const GARBAGE_BYTES_MIN = 1024 * 1024;
 const SLICE_BYTES_MAX = 256 * 1024 * 1024;
 /** Smaller slices would mostly rewrite their neighbours. */
 const SLICE_TABLES_MIN = 4;
-/** Tables that a usual compaction of a lower level writes before it deletes any. */
-const COMPACTION_TABLES = 12;
 
 type GroupSpace = typeof Space.log | typeof Space.state;
 
@@ -38,7 +36,7 @@ interface ReclaimerParts {
   readonly disk: DiskSpace;
   readonly limits: VolumeLimits;
   readonly groups: ReadonlyMap<GroupId, GroupStore>;
-  /** An open snapshot keeps deleted rows, and the files that a compaction replaces. */
+  /** An open snapshot keeps deleted rows. */
   readonly hasSnapshots: () => boolean;
   readonly logger: JobLog;
 }
@@ -66,7 +64,7 @@ export class Reclaimer {
 
   /** True if a sweep could begin now. */
   get isReady(): boolean {
-    return !this.#isSweeping && this.#hasRoom();
+    return !this.#isSweeping && this.#parts.disk.canCompact();
   }
 
   /** Bytes of rows that should leave this node, beyond those that only wait for a sweep. */
@@ -89,14 +87,6 @@ export class Reclaimer {
     const { dataBytes, missingBytes, usableBytes } = this.#parts.disk;
     if (missingBytes === 0) return Math.max(GARBAGE_BYTES_MIN, dataBytes / 2);
     return Math.max(GARBAGE_BYTES_MIN, dataBytes / 32, Math.min(dataBytes / 8, usableBytes / 2));
-  }
-
-  /** A compaction that fills the disk would end the process. */
-  #hasRoom(): boolean {
-    const { db, disk, limits } = this.#parts;
-    const upperBytes = upperLevelBytes(db) + limits.writeBufferBytes;
-    const neededBytes = Math.max(upperBytes, COMPACTION_TABLES * limits.tableBytes);
-    return disk.freeBytes >= Math.min(disk.dataBytes, neededBytes);
   }
 
   #isDue(): boolean {
@@ -128,7 +118,7 @@ export class Reclaimer {
     for (let from = 0; from < end;) {
       this.#missingBeforeSlice = disk.missingBytes;
       while (hasSnapshots() && !this.job.isClosed) await this.job.pause(POLL_MS);
-      if (this.job.isClosed || !this.#hasRoom()) return false;
+      if (this.job.isClosed || !disk.canCompact()) return false;
       const to = await this.#sliceEnd(space, from, end);
       await this.#compact(space, from, to);
       from = to;

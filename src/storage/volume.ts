@@ -1,24 +1,24 @@
 /** The size of a node's volume, and the limits that follow it. From 16 GiB on they are constant. */
-import { statfs } from 'node:fs/promises';
+import { statfsSync } from 'node:fs';
 
 const MIB = 1024 * 1024;
 /** LevelDB leaves up to 10 MiB in level 1, and three of a small volume's buffers in level 0. */
-const RESTING_UPPER_LEVEL_BYTES = 16 * MIB;
+export const RESTING_UPPER_LEVEL_BYTES = 16 * MIB;
 
 export interface VolumeLimits {
   /** LevelDB holds up to 12 buffers in level 0. Their compaction must fit well into a quarter of the volume. */
   readonly writeBufferBytes: number;
   /** One compaction rewrites up to 25 tables. */
   readonly tableBytes: number;
-  /** Levels 0 and 1 while a range is compacted. Two copies must fit into the quarter that is kept free. */
+  /** Memtables and levels 0 and 1. Two copies must fit into the quarter that is kept free. */
   readonly upperLevelBytes: number;
   /** The Raft logs of all groups. */
   readonly logBytes: number;
 }
 
 /** As `df` counts: blocks that are reserved for root are in neither figure. */
-export async function measureVolume(directory: string) {
-  const { blocks, bfree, bavail, bsize } = await statfs(directory);
+export function measureVolume(directory: string) {
+  const { blocks, bfree, bavail, bsize } = statfsSync(directory);
   return { totalBytes: (blocks - bfree + bavail) * bsize, freeBytes: bavail * bsize };
 }
 

@@ -1,43 +1,54 @@
-/** Writes beside the compaction of a range, as in a sweep or an erasure. */
+/** Writes wait for the levels that LevelDB rewrites at once. On real volumes: large-volume.long.ts. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
-import { Database, openDatabase, upperLevelBytes } from '../../src/storage/database.ts';
+import { test, type TestContext } from 'node:test';
+import { openDatabase, upperLevelBytes } from '../../src/storage/database.ts';
+import { DiskSpace } from '../../src/storage/disk-space.ts';
 import { DurableWriter } from '../../src/storage/durable-writer.ts';
-import { Storage } from '../../src/storage/index.ts';
+import { Throttle } from '../../src/storage/throttle.ts';
+import { limitsOf } from '../../src/storage/volume.ts';
 import { newDirectory } from './stores.ts';
 
 const MIB = 1024 * 1024;
 const ROW = Buffer.alloc(MIB / 4, 'row');
-const BATCHES = 150;
+const SPACES = [2, 3, 4, 5];
+const NO_LIMITS = { freeSoftBytes: 0, freeHardBytes: 0, ballastBytes: 0 };
+/** The bound is 16 MiB. The last batch and the rounding of the levels come on top. */
+const PEAK_BYTES_MAX = 22 * MIB;
 
-test('fast writes do not pile up in the levels that LevelDB rewrites at once', async (t) => {
-  const sizes = { writeBufferSize: MIB, maxFileSize: MIB, upperLevelBytesMax: 16 * MIB };
+async function open(t: TestContext, writeBufferSize: number) {
+  const sizes = { writeBufferSize, maxFileSize: MIB };
   const db = await openDatabase(newDirectory(), { ...sizes, createIfMissing: true });
   t.after(() => db.close());
-  const writer = new DurableWriter(db, assert.ifError, () => undefined);
-  const state = { isWriting: true, peakBytes: 0 };
+  const disk = new DiskSpace(db.location, db, { ...NO_LIMITS, limits: limitsOf(128 * MIB) });
+  const throttle = new Throttle(db, disk);
+  const writer = new DurableWriter(db, { throttle, onError: assert.ifError, onSynced() {} });
+
+  async function assertBounded(mebibytes: number): Promise<void> {
+    let peakBytes = 0;
+    for (let batch = 0; batch < mebibytes; batch++) {
+      await writer.run((sink) => {
+        for (const space of SPACES) sink.put(Uint8Array.of(space, batch), ROW);
+      });
+      peakBytes = Math.max(peakBytes, upperLevelBytes(db));
+    }
+    assert.ok(peakBytes <= PEAK_BYTES_MAX, `${peakBytes / MIB} MiB`);
+    assert.equal((await db.keys().all()).length, SPACES.length * mebibytes);
+  }
+  return { db, assertBounded };
+}
+
+test('fast writes do not pile up beside the compaction of a range', async (t) => {
+  const { db, assertBounded } = await open(t, MIB);
+  const state = { isWriting: true };
   const compact = async (): Promise<void> => {
-    while (state.isWriting) await db.compactRange(Uint8Array.of(1), Uint8Array.of(3));
+    while (state.isWriting) await db.compactRange(Uint8Array.of(2), Uint8Array.of(4));
   };
   const compacted = compact();
-  for (let batch = 0; batch < BATCHES; batch++) {
-    await writer.run((sink) => {
-      for (const space of [1, 2, 3, 4]) sink.put(Uint8Array.of(space, batch), ROW);
-    });
-    state.peakBytes = Math.max(state.peakBytes, upperLevelBytes(db));
-  }
-  state.isWriting = false;
+  await assertBounded(150).finally(() => (state.isWriting = false));
   await compacted;
-  // The write buffers come on top of the limit.
-  assert.ok(state.peakBytes <= 22 * MIB, `${state.peakBytes / MIB} MiB`);
-  assert.equal((await db.keys().all()).length, 4 * BATCHES);
 });
 
-test("a store's database has the bound of its volume", async (t) => {
-  const open = t.mock.method(Database.prototype, 'open');
-  const storage = await Storage.open(newDirectory());
-  t.after(() => storage.close());
-  const db = open.mock.calls[0]?.this;
-  assert.ok(db instanceof Database);
-  assert.equal(db.upperLevelBytesMax, storage.limits.upperLevelBytes);
+test('level 0 is merged at the bound, before LevelDB would merge it', async (t) => {
+  const { assertBounded } = await open(t, 12 * MIB);
+  await assertBounded(40);
 });

@@ -20,9 +20,15 @@ function openWriter({ isBehind = false } = {}) {
     return ending.promise;
   };
   const batch = () => ({ length: 1, put: () => undefined, write });
-  const db = { isBehind, caughtUp: async () => undefined, batch } as unknown as Database;
+  const db = { batch } as unknown as Database;
+  const admitted: number[] = [];
+  const admit = (bytes: number): Promise<void> | null => {
+    admitted.push(bytes);
+    return isBehind ? Promise.resolve() : null;
+  };
   const onError = (error: Error): void => void errors.push(error);
-  return { writer: new DurableWriter(db, onError, () => undefined), writes, errors };
+  const writer = new DurableWriter(db, { throttle: { admit }, onError, onSynced: () => undefined });
+  return { writer, writes, errors, admitted };
 }
 
 test('every batch is written with a sync', async () => {
@@ -114,8 +120,8 @@ test('after its end or a throwing encoder, the writer refuses jobs, never inside
   }
 });
 
-test('a batch waits while the database is behind', () => {
-  const { writer, writes } = openWriter({ isBehind: true });
+test('a batch waits until the throttle admits its bytes', () => {
+  const { writer, writes, admitted } = openWriter({ isBehind: true });
   void writer.run(putRow);
-  assert.equal(writes.length, 0);
+  assert.deepEqual([writes.length, admitted], [0, [2]]);
 });

@@ -70,6 +70,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'sdk/rolling',
       'service/archived',
       'service/listing-cluster',
+      'storage/large-volume',
       'streams/drafts',
       'transport/secrets',
       'transport/time',
