@@ -7,6 +7,7 @@ import type { Dice } from '../providers/simulation/dice.ts';
 import { call, type ClusterView, type NodeProcess } from '../support/processes.ts';
 import { failOver } from './failover.ts';
 import { viewOf, type Site } from './site.ts';
+import { shrinkDisk } from './small-disk.ts';
 
 /** Longer than most answers, and shorter than a program's timeout. */
 const GATHER_MS = 1500;
@@ -160,6 +161,7 @@ const INJECT = {
     await journal.until('a flush', flush.isHeld).then(last);
     await flush.deliver();
   },
+  'small-disk': shrinkDisk,
   failover: failOver,
   drain,
 } satisfies Record<string, (plan: Plan) => Promise<void>>;

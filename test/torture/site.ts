@@ -53,7 +53,7 @@ export async function createSite(count: number, seed: number) {
   /** Nodes that were last started on the previous release. */
   const outdated = new Set<NodeProcess>();
 
-  function start(node: NodeProcess, main?: string): void {
+  function start(node: NodeProcess, main?: string, env: Record<string, string> = {}): void {
     journal.ended.signal.throwIfAborted();
     stopped.delete(node);
     if (main === undefined) outdated.delete(node);
@@ -63,7 +63,7 @@ export async function createSite(count: number, seed: number) {
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
     // The previous release does not know this setting.
     const grace = main === undefined && { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
-    node.start({ ...model, ...grace }, main);
+    node.start({ ...model, ...grace, ...env }, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
     });

@@ -5,8 +5,10 @@ import { FAULTS, faultsFor } from './faults.ts';
 import { runRound } from './round.ts';
 
 test('a round with every fault, operation and check ends without a violation', async (t) => {
+  // The small disk takes long, and has a round of its own.
+  const kinds = FAULTS.filter((kind) => kind !== 'small-disk');
   // This seed has three nodes.
-  const round = { seed: 3, minutes: 2, extraMinutes: 20, faults: faultsFor(3, FAULTS) };
+  const round = { seed: 3, minutes: 2, extraMinutes: 20, faults: faultsFor(3, kinds) };
   const { journal, report } = await runRound(round, t.signal);
   t.diagnostic(report);
   assert.equal(journal.violation, null);

@@ -1,0 +1,12 @@
+/** A round of the campaign whose only fault is a small disk. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { runRound } from './round.ts';
+
+test('a disk that shrinks under writes and erasures never runs full', async (t) => {
+  const round = { seed: 3, minutes: 1, faults: ['small-disk' as const] };
+  const { journal, report } = await runRound(round, t.signal);
+  t.diagnostic(report);
+  assert.equal(journal.violation, null);
+  assert.ok(journal.faults.has('small-disk'));
+});
