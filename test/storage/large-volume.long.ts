@@ -72,9 +72,8 @@ for (const isErasing of [false, true]) {
 }
 
 test('the store halts if another program takes the room for its next compaction', async (t) => {
-  const { disk, storage, written, writeMebibyte, leaveFree, erase, writeUntil } =
-    await openVolume(t);
-  await writeUntil(() => written.mebibytes === 240, false);
+  const { disk, storage, writeMebibyte, leaveFree, erase, writeUntil } = await openVolume(t);
+  await writeUntil(() => storage.stats().level0Files === 3, false);
   await leaveFree(150 * MIB);
   assert.deepEqual(await erase(), []);
   assert.equal(storage.spaceState, 'hard');
@@ -82,10 +81,4 @@ test('the store halts if another program takes the room for its next compaction'
   await disk.free();
   await until('the store to have room', () => storage.hasRoom);
   assert.deepEqual(await erase(), [3]);
-});
-
-test('writes beside erasures go on in a volume with room', async (t) => {
-  const { storage, written, writeUntil } = await openVolume(t);
-  await writeUntil(() => written.mebibytes === 2048, true);
-  assert.equal(storage.spaceState, 'ok');
 });

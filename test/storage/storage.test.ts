@@ -357,6 +357,14 @@ describe('storage', () => {
     await assert.rejects(open(), DamageError);
   });
 
+  it('gives up a purge whose deletions a halted node will never write', { timeout: 5000 }, async () => {
+    await write(storage, part({ entries: entries(1, 3) }));
+    storage.setApplied(GROUP, { index: 3, term: 1, conf: null });
+    const purged = storage.purgeDeleted([{ group: GROUP, contexts: ['c'] }]);
+    await storage.releaseBallast();
+    assert.deepEqual(await purged, []);
+  });
+
   it('reports the state of free space and releases the ballast', async () => {
     await reopen({ ballastBytes: 3_000_000 });
     const file = await stat(join(directory, 'ballast'));
