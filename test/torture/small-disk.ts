@@ -20,7 +20,8 @@ const LIMITS = {
   FASTPACA_DISK_HARD_FREE_BYTES: String(HARD_BYTES),
   FASTPACA_BALLAST_BYTES: String(8 * MIB),
 };
-/** Another program takes a mebibyte in each step. */
+/** Another program takes this much in each step. */
+const STEP_BYTES = 3 * MIB;
 const STEP_MS = 200;
 const FILE_BYTES = 360 * 1024;
 const FILES_EACH = 6;
@@ -91,8 +92,9 @@ async function churn({ nodes, victim, journal }: Plan, isOver: () => boolean): P
     await journal.sleep(STEP_MS);
   }
   for (const id of ids) {
-    const isAccepted = async () => [202, 204].includes(await send('DELETE', `${id}?purge=true`));
-    await journal.until(`the purge of ${id}`, isAccepted);
+    // A conversation whose creation was refused is not found.
+    const isGone = async () => [202, 204, 404].includes(await send('DELETE', `${id}?purge=true`));
+    await journal.until(`the purge of ${id}`, isGone);
   }
 }
 
@@ -107,7 +109,7 @@ async function squeeze(plan: Plan, volume: Volume, contexts: string[]): Promise<
     return answer;
   });
   const step = async (leastBytes: number): Promise<void> => {
-    state.freeBytes = Math.max(leastBytes, state.freeBytes - MIB);
+    state.freeBytes = Math.max(leastBytes, state.freeBytes - STEP_BYTES);
     await volume.leaveFree(state.freeBytes);
     const id = contexts[state.steps++ % contexts.length] ?? assert.fail();
     await Promise.all([history.append(victim.url, id), journal.sleep(STEP_MS)]);
