@@ -19,6 +19,7 @@ export type { ExplainedMessage, ExplainQuery, Explanation, LeftOut } from './win
 export { ANSWER_BYTES_MAX, isWholeWindow, projectView, summarySegment, wholeElement } from './window/fit-window.ts';
 export type { Projection, ProjectionElement, ProjectionQuery, Segment, WindowRead } from './window/fit-window.ts';
 export { isQuestion } from './window/floor.ts';
+export { withoutGuessedOutputs } from './window/guessed-outputs.ts';
 export { tokensOf } from './window/shrink-results.ts';
 export { loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
 export { aheadTokens, dueRange, hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';

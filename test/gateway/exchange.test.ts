@@ -133,10 +133,11 @@ test('without the store, a request is cut to its budget or after a refusal as to
   t.mock.method(node.store.marks, 'find', () =>
     Promise.reject(new ApiError('raft_unavailable', 'No quorum.')),
   );
+  let messages = LONG;
   const sizes = async (headers: object, ...refusals: string[]) => {
     const calls = model.seen.length;
     model.next.push(...refusals.map(refusing));
-    const { status } = await post('down', { messages: LONG }, headers);
+    const { status } = await post('down', { messages }, headers);
     const sent = model.seen.slice(calls).map(({ body }) => textsOf(body['messages']));
     return [status, ...sent.map(({ length }) => (length === LONG.length ? 'whole' : 'cut'))].join(
       ' ',
@@ -147,6 +148,10 @@ test('without the store, a request is cut to its budget or after a refusal as to
   assert.equal(await sizes({ 'fastpaca-budget': '1000' }), '200 cut');
   assert.equal(await sizes({}, tooLong(900, 3000)), '200 whole cut');
   assert.equal(await sizes({}, FILTERED), '400 whole');
+  // After a task, the same messages are an agent's outputs.
+  messages = LONG.with(0, user('Count the drafts.'));
+  assert.equal(await sizes({ 'fastpaca-budget': '1000' }), '200 whole');
+  assert.equal(await sizes({}, tooLong(900, 3000)), '400 whole');
 });
 
 test('a conversation is continued from stale reads, unless writes may be refused', async (t) => {

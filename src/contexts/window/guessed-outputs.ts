@@ -1,5 +1,6 @@
 /**
- * The tasks of command format 8, which took long messages that begin alike for an agent's outputs.
+ * Guesses an agent's outputs: long messages of the user that begin alike. Command format 8 chooses
+ * its tasks by this, and the gateway only whether to cut.
  * Frozen: apply needs it during an upgrade, and reads need it for versions before `taskOrderSince`.
  */
 import { tokensOf } from './shrink-results.ts';

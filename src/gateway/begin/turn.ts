@@ -38,6 +38,8 @@ export interface OpenTurn
   readonly budget: number;
   /** Whether the window has all messages, and fits that budget. */
   readonly isWindowWhole: boolean;
+  /** The request has all messages of the conversation. */
+  readonly hasHistory: boolean;
   /** The request may go on as it came if the window is whole. */
   readonly isRequestWhole: boolean;
   readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
@@ -98,7 +100,8 @@ export async function beginTurn(
   conversation.reached(begun.version);
   meter.notePrompt(begun.usedTokens);
 
-  const isRequestWhole = settings.isTransparent && !plan.needsWindow && plan.wholeCount !== null;
+  const hasHistory = !plan.needsWindow && plan.wholeCount !== null;
+  const isRequestWhole = settings.isTransparent && hasHistory;
   return {
     kind: 'turn',
     open,
@@ -111,6 +114,7 @@ export async function beginTurn(
     question: questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }),
     budget: settings.budget,
     isWindowWhole: begun.isWindowWhole && begun.usedTokens <= settings.budget,
+    hasHistory,
     isRequestWhole,
     receipt: {
       request: body.digest,

@@ -4,6 +4,7 @@ import { listBytes } from '../../ingest/index.ts';
 import type { ModelCall } from '../call.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { chooseMessages } from './cut-request.ts';
+import { losesTask } from './lost-task.ts';
 
 /** The newest messages' share of the bytes. The rest is for the system prompt and the tasks. */
 const TAIL_SHARE = 0.7;
@@ -19,6 +20,8 @@ export function cutAlone({ protocol, body, cuts }: ModelCall, bytes: number): bo
   const alternates = dialectOf(protocol.modelOf(body.fields), undefined).alternates === true;
   const options = { isExact: false, alternates, budget: bytes / CHARS_PER_TOKEN };
   const chosen = new Set(chooseMessages(request, request.slice(first + tailStart), options));
+  const shown = request.filter((_, i) => chosen.has(i));
+  if (losesTask(request, shown)) return false;
   const kept = body.messages.filter((_, i) => chosen.has(first + i));
   const dropped = body.messages.filter((_, i) => !chosen.has(first + i));
   const valid = protocol.validCut?.({ kept, dropped }, body) ?? kept;

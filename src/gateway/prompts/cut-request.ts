@@ -114,14 +114,14 @@ function outdatedTasks(
 }
 
 /** Questions, and remarks: words of the user beside results, as after an interruption. */
-function userMessages(messages: Messages) {
+export function userMessages(messages: Messages) {
   return messages.flatMap((message, index) => {
     const items = speakerNamed(message.role) === 'user' ? itemsOf([message]) : [];
     const words = items.filter(({ callId }) => callId === undefined).map(({ key }) => key);
     if (words.length === 0) return [];
     const isRemark = words.length < items.length;
     const tokens = estimate(isRemark ? words : message.parts);
-    return { index, key: words.join(), tokens };
+    return { index, key: words.join(), isRemark, tokens };
   });
 }
 
@@ -153,7 +153,7 @@ export function isAnswer({ role }: ItemMessage): boolean {
   return speakerNamed(role) === 'assistant';
 }
 
-function hasResults(message: ItemMessage): boolean {
+export function hasResults(message: ItemMessage): boolean {
   return !isAnswer(message) && itemsOf([message]).some(({ callId }) => callId !== undefined);
 }
 

@@ -13,6 +13,7 @@ import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
+import { losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt } from './prompt.ts';
 
@@ -21,8 +22,8 @@ const STEP_SHARE = 0.9;
 
 interface Cut {
   readonly messages: MessageList;
-  /** The number of the request's messages among them. */
-  readonly kept: number;
+  /** The request's messages among them. */
+  readonly own: readonly ItemMessage[];
   readonly freshCount: number;
   /** The window that the cut imitates. */
   readonly window: Window;
@@ -122,18 +123,19 @@ export class OwnPrompt extends Prompt {
     const rest = shown.filter(({ parts }, i) => i !== summaryAt && parts[0]?.['text'] !== content);
     const own = request.filter((_, i) => chosen.has(i));
     const isWindow = isExact && windowBudget === null && keysOf(own) === keysOf(rest);
-    return { messages, kept: chosen.size, freshCount, window, isWindow };
+    return { messages, own, freshCount, window, isWindow };
   }
 
-  /** Puts the cut into the request. False if it leaves nothing out. */
+  /** Puts the cut into the request. False if it leaves nothing out, or an agent's task. */
   #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
-    if (cut.kept >= this.#own.count) return false;
+    if (cut.own.length >= this.#own.count) return false;
+    if (losesTask(protocol.messagesOf(body), cut.own)) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
     this.tokens = tokensByBytes(cut);
     this.freshCount = protocol.withFreshThinking && cut.freshCount;
-    const differs = { sent: this.#own.count, kept: cut.kept };
+    const differs = { sent: this.#own.count, kept: cut.own.length };
     this.record = { differs, held: this.checksumsOf(cut.messages) };
     return true;
   }

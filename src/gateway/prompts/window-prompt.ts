@@ -1,7 +1,9 @@
 /** The prompt when the store keeps the history: the context's window, or the request if it is equal. */
 import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
+import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import type { Window } from '../protocols/protocol.ts';
+import { losesTask } from './lost-task.ts';
 import { Prompt } from './prompt.ts';
 
 export class WindowPrompt extends Prompt {
@@ -11,32 +13,56 @@ export class WindowPrompt extends Prompt {
   async prepare(): Promise<void> {
     const { isRequestWhole, isWindowWhole, budget } = this.turn;
     if (isRequestWhole && isWindowWhole && this.freshCount === undefined) return;
-    const { token_budget, used_tokens } = await this.#useWindow(null);
-    if (token_budget > budget && used_tokens > budget) await this.#useWindow(budget);
+    const stored = await this.#read(null);
+    const { token_budget, used_tokens } = stored.fields;
+    const smaller = token_budget > budget && used_tokens > budget ? budget : null;
+    const window = smaller === null ? stored : await this.#read(smaller);
+    if (this.#losesTask(window)) this.#keepRequest();
+    else this.#use(window, smaller === null ? null : stored.messages.length);
   }
 
   async shorten(share: number): Promise<boolean> {
     const before = this.tokens;
-    await this.#useWindow(Math.max(1, Math.floor(before * share)));
+    const window = await this.#read(Math.max(1, Math.floor(before * share)));
+    if (this.#losesTask(window)) return false;
+    this.#use(window, this.record.differs?.sent ?? this.call.body.messages.length);
     return this.tokens < before;
   }
 
-  /** Sends the window for `budget`, or for the context's own budget if that is null. */
-  async #useWindow(budget: number | null) {
+  /** The window for `budget`, or for the context's own budget if that is null. */
+  #read(budget: number | null): Promise<Window> {
+    return this.turn.conversation.window(this.call.protocol.format, budget);
+  }
+
+  /** Only a request with its history can stand in for the window. */
+  #losesTask({ fields, messages }: Window): boolean {
+    if (!this.turn.hasHistory || fields.cut !== true) return false;
     const { protocol, body } = this.call;
-    const window = await this.turn.conversation.window(protocol.format, budget);
+    const shown = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
+    return losesTask(protocol.messagesOf(body), shown);
+  }
+
+  /** Records that the model gets the request as it came, and not the window. */
+  #keepRequest(): void {
+    const { messages, messageBytes } = this.call.body;
+    this.record = { differs: { sent: messages.length, kept: messages.length }, held: 'all' };
+    this.version = null;
+    this.tokens = messageBytes / CHARS_PER_TOKEN;
+  }
+
+  /** Sends a window in place of `sent` messages. Null: it is the context's own window. */
+  #use(window: Window, sent: number | null): void {
+    const { protocol, body } = this.call;
     const { fields, messages } = protocol.withWindow(body, window);
     body.replace({ fields, messages: this.withFreshThinking(messages), isCut: window.fields.cut });
     this.#fields = window.fields;
     const kept = window.messages.length;
-    const sent = budget === null ? kept : (this.record.differs?.sent ?? body.messages.length);
     this.record = {
-      differs: { sent, kept },
-      ...(budget !== null && { held: this.checksumsOf(window.messages) }),
+      differs: { sent: sent ?? kept, kept },
+      ...(sent !== null && { held: this.checksumsOf(window.messages) }),
     };
-    this.version = budget === null ? window.fields.version : null;
+    this.version = sent === null ? window.fields.version : null;
     this.tokens = Math.max(1, window.fields.used_tokens);
-    return window.fields;
   }
 
   override checksumsOf(messages: MessageList) {

@@ -34,7 +34,7 @@ function play(
     const { status } = await post(name, { model: name, messages: request }, headers);
     const own = new Set(request.map((message) => JSON.stringify(message)));
     assert.ok(got().every((message) => own.has(JSON.stringify(message))));
-    assert.deepEqual([got()[0], got().at(-1)], [request[0], request.at(-1)]);
+    assert.deepEqual([got()[0], got()[1], got().at(-1)], [request[0], request[1], request.at(-1)]);
     state.history = [...request, assistant(telling(`A${state.turns}`))];
     return { status, isWhole: got().length === request.length };
   };
@@ -63,6 +63,18 @@ for (const [name, size, refuse, questionWords] of [
     assert.ok(beginnings.size <= 6, `${beginnings.size} beginnings`);
   });
 }
+
+test('an agent that sends its outputs as the user has its task, or is refused', async () => {
+  const { state, turn } = play('agent', 2000, stating(2000));
+  state.history = [system('S'), user('Task'), assistant(telling('A0'))];
+  const statuses = new Set<number>();
+  for (let n = 0; n < 12; n++) {
+    const { status, isWhole } = await turn();
+    assert.ok(isWhole);
+    statuses.add(status);
+  }
+  assert.deepEqual([...statuses], [200, 400]);
+});
 
 test('a listed size cuts nothing, so that a program can compact near it', async () => {
   const { state, turn } = play('small', 4000, stating(4000));
@@ -131,7 +143,7 @@ test('a cut fits although the window has shortened results that the request has 
 });
 
 test('a cut for Gemma has no two questions in a row', async () => {
-  const messages = [user('Opening'), assistant(telling('A0'))];
+  const messages = [user('Q0'), assistant(telling('A0'))];
   for (let n = 1; n <= 12; n++)
     messages.push(user(`Q${n} ${words(200)}`), assistant(telling(`A${n}`)));
   model.next.length = 0;

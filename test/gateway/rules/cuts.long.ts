@@ -10,9 +10,11 @@ import { tooLong } from '../calls/setup.ts';
 import { gateway, rule, type Chat } from './ways.ts';
 
 type Way = Pick<Chat['way'], 'url' | 'path' | 'member' | 'stream'>;
+type Sent = Awaited<ReturnType<ReturnType<typeof agent>>>;
 
 const words = (count: number) => 'abc '.repeat(count).trim();
 const namesIn = (text: string): string[] => text.match(/(?:TASK|OUT)-\d+/g) ?? [];
+const tasksIn = (text: string) => namesIn(text).filter((name) => name.startsWith('TASK'));
 
 /** An agent that sends its outputs as user messages, to a model of `size` tokens. */
 function agent(name: string, { url, path, member, stream }: Way, size: number, hasKeys = false) {
@@ -44,27 +46,52 @@ function agent(name: string, { url, path, member, stream }: Way, size: number, h
   };
 }
 
-rule('the oldest messages of the user leave first, and a header says so', async ({ name, way }) => {
+/** Asserts that the model has the newest task and all after it, or has refused the whole request. */
+function assertTaskOrRefusal({ status, text, headers, got, asked }: Sent): void {
+  const [names, all] = [namesIn(got), namesIn(asked)];
+  assert.deepEqual(names, all.slice(-names.length));
+  assert.equal(tasksIn(got).at(-1), tasksIn(asked).at(-1));
+  assert.equal(headers.get('fastpaca-cut'), names.length < all.length ? 'true' : null);
+  if (status === 200) return;
+  assert.equal(status, 400);
+  assert.match(text, /maximum context length/);
+}
+
+rule('an agent has its newest task, or is refused', async ({ name, way }) => {
   const size = way.padding === '' ? 3000 : 18_000;
   const send = agent(name, way, size);
   const out = (i: number) => `OUT-${i} ${words(size / 6)}`;
-  const task = `OUT-like TASK-2 ${words(size / 8)}`;
-  const requests = [['TASK-1', out(1), task], [2, 3, 4, 5, 6, 7].map(out), [out(8)]];
-  for (const [i, texts] of requests.entries()) {
-    const { status, headers, got, asked } = await send(...texts);
-    assert.deepEqual([status, namesIn(got)], [200, namesIn(asked).slice(-namesIn(got).length)]);
-    const isCut = namesIn(got).length < namesIn(asked).length;
-    assert.equal(headers.get('fastpaca-cut'), isCut ? 'true' : null);
-    assert.equal(isCut, i > 0);
+  const requests = [
+    { texts: ['TASK-1', out(1), 'TASK-2'], status: 200, isCut: false },
+    { texts: [2, 3, 4, 5, 6, 7].map(out), status: 400, isCut: false },
+    { texts: [out(8)], status: 400, isCut: false },
+    { texts: [`TASK-3 ${words(size / 8)}`, out(9)], status: 200, isCut: true },
+  ];
+  for (const { texts, status, isCut } of requests) {
+    const sent = await send(...texts);
+    assertTaskOrRefusal(sent);
+    assert.deepEqual([sent.status, sent.headers.has('fastpaca-cut')], [status, isCut]);
   }
 });
 
-rule('a replay tells of the cut', async ({ name, way }) => {
+rule('a chat of one template is cut, and a replay tells of the cut', async ({ name, way }) => {
   const send = agent(name, way, 3000, true);
-  await send('TASK-1', ...[1, 2, 3, 4, 5, 6, 7].map((i) => `OUT-${i} ${words(500)}`));
+  await send(...[5, 500, 20, 500, 500, 500, 500, 500, 500].map((n) => `Context: ${words(n)}`));
   const { headers } = await send();
   assert.equal(headers.get('idempotent-replayed'), 'true');
   assert.equal(headers.get('fastpaca-cut'), 'true');
+});
+
+rule('an agent above its budget goes whole while the model takes it', async (chat) => {
+  const steps = [1, 2, 3, 4].flatMap((i) => [
+    `Step ${i} of ${chat.name}`,
+    `OUT-${i} ${words(500)}`,
+  ]);
+  const texts = ['TASK-1', ...steps];
+  const { headers } = await chat.ask(texts, 'Done', { 'fastpaca-budget': '1000' });
+  assert.equal(headers.get('fastpaca-cut'), null);
+  assert.deepEqual(gateway.model.seen.at(-1)?.body[chat.way.member], chat.messagesOf(texts));
+  assert.deepEqual(await chat.stored(), [[...texts, 'Done']]);
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
@@ -95,9 +122,11 @@ for (const url of ['apps', 'contexts'] as const) {
       let before = '';
       let misses = 0;
       for (const text of texts) {
-        const { status, got, asked } = await send(text);
-        const count = Math.max(4, namesIn(got).length);
-        assert.deepEqual([status, namesIn(got)], [200, namesIn(asked).slice(-count)]);
+        const sent = await send(text);
+        const { status, got, asked } = sent;
+        assertTaskOrRefusal(sent);
+        assert.equal(status, 200);
+        assert.ok(namesIn(got).length >= Math.min(4, namesIn(asked).length));
         if (!namesIn(got).join().startsWith(before)) misses++;
         before = namesIn(got).join();
       }
