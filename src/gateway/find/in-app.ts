@@ -23,57 +23,38 @@
  * The model gets the request's own history, so a missed match costs only a second copy of the
  * messages. For the same reason, a call never waits for another one in its conversation.
  */
-import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { groupOf } from '../../base/context-id.ts';
-import { GROUP_COUNT } from '../../base/constants.ts';
 import { nullIfRefused, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { Consistency } from '../../queries/index.ts';
-import type { MarkHit, StoredMessage } from '../../service/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
-import { answerBefore, otherChoice } from '../plan/choices.ts';
 import { markCopied } from '../plan/copies.ts';
 import { markStored, planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
-import { promptOf, SEARCHED_MAX } from '../plan/log-changes.ts';
 import { keyedAnswer } from '../plan/retries.ts';
 import { bareAudioId, withTranscripts } from '../plan/spoken-answers.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import {
-  anchorAtQuestion,
-  answerSameQuestion,
   exactMatches,
   longestHistoryMatches,
   newestKnown,
   newestRecorded,
-  uniqueMatch,
-  type Anchor,
   type Candidate,
 } from './match-conversation.ts';
+import { AppScope, type Anchored } from './app-scope.ts';
 import { fork, joinFamily, NEAR_MESSAGES, rootOf } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
-import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
-import { detachedKeyOf, indexKeysOf, HistoryHasher } from './fingerprints.ts';
-import { lookUpWithChoices, withChoice } from './taken-choice.ts';
+import { EMPTY_LOG } from './stored-conversation.ts';
+import { detachedKeyOf, indexKeysOf, type HistoryHasher } from './fingerprints.ts';
+import { withChoice } from './taken-choice.ts';
 
-/** The conversations of one scope are in every eighth group, so that a search asks only those. */
-const GROUP_STRIDE = 8;
 /** Most messages of a request that are copied when its conversation is busy. */
 const COPIED_MAX = 32;
 /** Plans that a call makes for its match before it treats that conversation as busy. */
 const TRIES_MAX = 3;
-
-/** A conversation as read around one anchor. `last` is the stored message at the anchor's seq. */
-interface Anchored extends Found {
-  readonly anchor: Anchor;
-  readonly last: StoredMessage;
-  /** The request's answer, if it is another choice than `last`, which it then replaces. */
-  readonly choice?: SentMessage | undefined;
-}
 
 export class AppSearch {
   readonly #running: RunningCall;
@@ -81,24 +62,16 @@ export class AppSearch {
   readonly #app: App;
   readonly #messages: readonly SentMessage[];
   readonly #hasher: HistoryHasher;
-  readonly #firstGroup: number;
-  /** Index hits of all the request's fingerprints. Empty until the full lookup. */
-  #hits: readonly MarkHit[] = [];
+  readonly #scope: AppScope;
 
   /** Throws ApiError invalid_request. */
   constructor(running: RunningCall, app: App) {
-    const { protocol, body } = running.call;
     this.#call = running.call;
     this.#app = app;
     this.#running = running;
-    this.#messages = protocol.messagesOf(body);
-    const lookup = {
-      cache: running.parts.checkpoints,
-      api: protocol.path,
-      prefixes: body.prefixes,
-    };
-    this.#hasher = new HistoryHasher(app.scope, this.#messages, lookup);
-    this.#firstGroup = groupOf(app.scope) % GROUP_STRIDE;
+    this.#scope = new AppScope(running, app);
+    this.#messages = this.#scope.messages;
+    this.#hasher = this.#scope.hasher;
   }
 
   /** Yields plans in order of preference; the last is a new conversation. Throws ApiError. */
@@ -110,16 +83,16 @@ export class AppSearch {
       nullIfUnreadable(error);
     }
     if (!this.#call.isAside) return yield this.#newInFamily();
-    const conversation = this.#conversation(this.#newContextId('aside'));
+    const conversation = this.#scope.conversation(this.#scope.newContextId('aside'));
     yield { kind: 'aside', conversation, info: null, metadata: this.#app.metadata };
   }
 
   /** Finds the conversation to which a side request, such as for a title, is billed. */
   async *#findForAside(): Findings {
     const { answers } = this.#hasher;
-    const hits = await this.#lookUpWithChoices(answers.flatMap(indexKeysOf));
-    const match = await this.#confirmedMatch(hits);
-    const found = match && (await this.#read(match));
+    const hits = await this.#scope.lookUpWithChoices(answers.flatMap(indexKeysOf));
+    const match = await this.#scope.confirmedMatch(hits);
+    const found = match && (await this.#scope.read(match));
     if (found !== null) yield { kind: 'aside', ...found, isGuess: true };
   }
 
@@ -129,7 +102,9 @@ export class AppSearch {
     const [newest] = answers;
     if (newest === undefined) return;
     // Fast path for nearly all calls: rule 1 from stale reads, without asking a leader.
-    const known = (await this.#lookUp([newest.exact], 'stale')).filter(({ isLast }) => isLast);
+    const known = (await this.#scope.lookUp([newest.exact], 'stale')).filter(
+      ({ isLast }) => isLast,
+    );
     // It is skipped if writes may be refused. Without a quorum a linearizable read fails cleanly,
     // whereas the outcome of a write stays unknown.
     const matches = this.#running.parts.mayRefuseWrites() ? [] : exactMatches(newest, known);
@@ -141,10 +116,8 @@ export class AppSearch {
     yield* this.#appendTo(matches);
 
     // Full lookup, by every fingerprint.
-    const keys = [...answers.flatMap(indexKeysOf), ...answers.map(detachedKeyOf)];
-    const hits = await this.#lookUpWithChoices(keys);
-    this.#hits = hits;
-    const match = await this.#confirmedMatch(hits);
+    const hits = await this.#scope.lookUpAll();
+    const match = await this.#scope.confirmedMatch(hits);
     // The answers during an outage were not stored.
     const last = newestKnown(answers, hits) ?? newest;
     yield* this.#appendTo(
@@ -163,12 +136,15 @@ export class AppSearch {
     const { owner, from } = this.#call;
     const { user_id, session_id } = owner;
     if (!user_id) return;
-    const search = new AppSearch(this.#running, { ...this.#app, scope: this.#app.anonymousScope });
-    const keys = search.#hasher.answers.slice(0, 1).map(({ exact }) => exact);
-    const hits = await search.#lookUpWithChoices(keys);
+    const anonymous = new AppScope(this.#running, {
+      ...this.#app,
+      scope: this.#app.anonymousScope,
+    });
+    const keys = anonymous.hasher.answers.slice(0, 1).map(({ exact }) => exact);
+    const hits = await anonymous.lookUpWithChoices(keys);
     const [hit, other] = hits.filter(({ mark }) => keys.includes(mark));
     if (!hit?.isLast || other !== undefined) return;
-    const info = await this.#conversation(hit.context).info();
+    const info = await this.#scope.conversation(hit.context).info();
     if (info?.metadata['user_id'] || info?.retained?.['user_id'] || info?.shared) return;
     const { store } = this.#running.parts;
     // Without a session, one answer is no proof: it may be a greeting that all visitors get. Such a
@@ -181,53 +157,10 @@ export class AppSearch {
     await repeatIfUnknown(claim).catch(nullOn('context_purged', 'context_tombstoned'));
   }
 
-  /** The unique match, if confirmed. Otherwise tries once more, without that conversation. */
-  async #confirmedMatch(hits: readonly MarkHit[], tries = 2): Promise<Candidate | null> {
-    const match = uniqueMatch(this.#hasher.answers, hits);
-    if (match === null || (await this.#isConfirmedByLog(match))) return match;
-    const others = hits.filter(({ context }) => context !== match.context);
-    return tries > 1 ? this.#confirmedMatch(others, tries - 1) : null;
-  }
-
-  /**
-   * A match by the text of one answer counts if the log has the same question before that answer.
-   * It also counts if the request has no other answer and the log ends with this one, because an
-   * append removes nothing.
-   */
-  async #isConfirmedByLog(match: Candidate): Promise<boolean> {
-    if (match.isConfirmed) return true;
-    const found = await this.#read(match, NEAR_MESSAGES);
-    if (found === null) return false;
-    const { log, anchor, last } = found;
-    const stored = log.messages.filter(({ seq }) => seq <= anchor.seq);
-    const sent = this.#messages.slice(0, anchor.answer.end);
-    if (answerSameQuestion(stored, sent)) return true;
-    const onlyAppends = this.#hasher.answers.length === 1 && log.messages.at(-1) === last;
-    // But a program's fixed welcome may equal the model's first answer in an unrelated chat.
-    const mayBeWelcome =
-      !sent.some(({ role }) => role === 'user') && stored.filter(receiptOf).length === 1;
-    return onlyAppends && !mayBeWelcome;
-  }
-
-  #lookUp(keys: readonly string[], consistency: Consistency) {
-    const length = GROUP_COUNT / GROUP_STRIDE;
-    const groups = Array.from({ length }, (_, i) => this.#firstGroup + i * GROUP_STRIDE);
-    return this.#running.parts.store.marks.find({ groups, marks: keys }, consistency);
-  }
-
-  #lookUpWithChoices(keys: readonly string[]): Promise<MarkHit[]> {
-    return lookUpWithChoices(keys, {
-      hasher: this.#hasher,
-      messages: this.#messages,
-      lookUp: (all) => this.#lookUp(all, 'linearizable'),
-      conversationOf: (context) => this.#conversation(context),
-    });
-  }
-
   /** Rule 1: yields an append for each match that ends with its anchor, or a replay for a retry. */
   async *#appendTo(matches: readonly Candidate[], how?: Consistency): Findings {
     for (const match of matches) {
-      const found = await this.#read(match, 0, how);
+      const found = await this.#scope.read(match, 0, how);
       if (found === null) continue;
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
@@ -244,7 +177,7 @@ export class AppSearch {
   async *#continueIn(first: Candidate): Findings {
     let match = first;
     for (let tries = 1; ; tries++) {
-      const found = await this.#read(match);
+      const found = await this.#scope.read(match);
       if (found === null) return;
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
@@ -264,44 +197,9 @@ export class AppSearch {
     }
   }
 
-  /**
-   * Reads the log from the first anchor that has not been removed, and `before` older messages.
-   * Null if there is no such anchor within SEARCHED_MAX messages of the end.
-   */
-  async #read(
-    { context, anchors }: Candidate,
-    before = 0,
-    how?: Consistency,
-  ): Promise<Anchored | null> {
-    const conversation = this.#conversation(context);
-    const promptLength = promptOf(this.#messages).length;
-    const info = await conversation.info(how);
-    if (info === null) return null;
-    for (const hit of anchors) {
-      const count = info.last_seq - hit.seq + 1;
-      if (count < 1 || count > SEARCHED_MAX) continue;
-      const isDetached = this.#hits.some(({ mark }) => mark === detachedKeyOf(hit.answer));
-      if (!isDetached) {
-        const log = await conversation.logEnd(count + before, promptLength);
-        const last = log.messages.find(({ seq }) => seq === hit.seq);
-        if (last === undefined) continue;
-        const choice = otherChoice(last, answerBefore(this.#messages, hit.answer.end));
-        // A choice that later messages follow was taken too, so it is not edited.
-        const mayEdit = last === log.messages.at(-1) && this.#call.rights.includes('write');
-        if (choice === undefined || mayEdit)
-          return { conversation, info, log, anchor: hit, last, choice };
-      }
-      const log = await conversation.logEnd(count + NEAR_MESSAGES, promptLength);
-      const anchor = anchorAtQuestion(hit, log, this.#messages);
-      const last = log.messages.find(({ seq }) => seq === anchor?.seq);
-      if (anchor && last) return { conversation, info, log, anchor, last };
-    }
-    return null;
-  }
-
   /** The messages to store in `context` (null: a new one), with copies from others marked. */
   #messagesFor(context: string | null): readonly SentMessage[] {
-    const elsewhere = this.#hits.filter((hit) => hit.context !== context);
+    const elsewhere = this.#scope.hits.filter((hit) => hit.context !== context);
     if (elsewhere.length === 0) return this.#messages;
     const recorded = newestRecorded(this.#hasher.answers, elsewhere);
     return recorded ? markCopied(this.#messages, 0, recorded.end) : this.#messages;
@@ -339,11 +237,11 @@ export class AppSearch {
   /** Forks, and finds the anchor in the fork. Its seq may differ: forks omit removed messages. */
   async #fork(found: Anchored, atSeq: number) {
     const { conversation, anchor, last } = found;
-    const id = this.#newContextId(`fork of ${conversation.context}`);
+    const id = this.#scope.newContextId(`fork of ${conversation.context}`);
     await fork(this.#running, found, { id, atSeq });
     // The first attempt of this call may have added its answer.
     const count = this.#messages.length - anchor.answer.end + NEAR_MESSAGES;
-    const copy = (await this.#conversation(id).logEnd(count)).messages.findLast(
+    const copy = (await this.#scope.conversation(id).logEnd(count)).messages.findLast(
       (each) =>
         each.inserted_at === last.inserted_at &&
         isDeepStrictEqual(receiptOf(each), receiptOf(last)),
@@ -375,10 +273,12 @@ export class AppSearch {
 
   /** Rule 3. The new conversation joins the family that has had its history, if only one has. */
   async #newInFamily() {
-    const reads = longestHistoryMatches(this.#hasher.answers, this.#hits).map(async (context) => {
-      const conversation = this.#conversation(context);
-      return rootOf({ conversation, info: await conversation.info() });
-    });
+    const reads = longestHistoryMatches(this.#hasher.answers, this.#scope.hits).map(
+      async (context) => {
+        const conversation = this.#scope.conversation(context);
+        return rootOf({ conversation, info: await conversation.info() });
+      },
+    );
     const [root, other] = new Set(await Promise.all(reads));
     const metadata = { ...this.#app.metadata, root_context: other ? undefined : root };
     return this.#newConversation(this.#messagesFor(null), { metadata });
@@ -389,7 +289,7 @@ export class AppSearch {
     messages: readonly SentMessage[],
     changes: Partial<PlannedTurn> = {},
   ): Promise<PlannedTurn | Replay> {
-    const conversation = this.#conversation(this.#newContextId(''));
+    const conversation = this.#scope.conversation(this.#scope.newContextId(''));
     // The context can exist already only if its id derives from an Idempotency-Key.
     const info = this.#call.idempotencyKey === null ? null : await conversation.info();
     const log = info === null ? EMPTY_LOG : await conversation.logEnd(1);
@@ -409,23 +309,6 @@ export class AppSearch {
       fingerprintsOf: fingerprinting(this.#hasher, true),
       ...changes,
     };
-  }
-
-  #conversation(context: string): StoredConversation {
-    return new StoredConversation(this.#running.parts.store, context, this.#call.client);
-  }
-
-  /** An id in one of the scope's groups. All attempts with one Idempotency-Key get the same. */
-  #newContextId(purpose: string): string {
-    const app = this.#app;
-    const key = this.#call.idempotencyKey;
-    const seed = key === null ? randomUUID() : `${app.scope} ${app.caller} ${key} ${purpose}`;
-    for (let i = 0; ; i++) {
-      const id = app.contextNamed(hash('sha256', `${i} ${seed}`).slice(0, 20));
-      if (groupOf(id) % GROUP_STRIDE !== this.#firstGroup) continue;
-      this.#call.ownIds.push(id);
-      return id;
-    }
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * Rules that choose a conversation from the index hits of a request's fingerprints. They are pure:
- * in-app.ts does the lookups. A hit names a fingerprint (`mark`), a context, and the seq of the
+ * app-scope.ts does the lookups. A hit names a fingerprint (`mark`), a context, and the seq of the
  * stored answer.
  */
 import type { ItemMessage } from '../../providers/index.ts';

@@ -1,0 +1,172 @@
+/**
+ * The conversations among which a request at an application's URL is sought: those of one tenant,
+ * application, user and session. Looks them up and reads them; in-app.ts plans the writes.
+ */
+import { hash, randomUUID } from 'node:crypto';
+import { GROUP_COUNT } from '../../base/constants.ts';
+import { groupOf } from '../../base/context-id.ts';
+import type { Consistency } from '../../queries/index.ts';
+import type { MarkHit, StoredMessage } from '../../service/index.ts';
+import type { App, ModelCall } from '../call.ts';
+import { receiptOf } from '../end/receipt.ts';
+import type { RunningCall } from '../parts.ts';
+import { answerBefore, otherChoice } from '../plan/choices.ts';
+import { promptOf, SEARCHED_MAX } from '../plan/log-changes.ts';
+import type { SentMessage } from '../protocols/spelling.ts';
+import { NEAR_MESSAGES } from './family.ts';
+import type { Found } from './finding.ts';
+import { detachedKeyOf, HistoryHasher, indexKeysOf } from './fingerprints.ts';
+import {
+  anchorAtQuestion,
+  answerSameQuestion,
+  uniqueMatch,
+  type Anchor,
+  type Candidate,
+} from './match-conversation.ts';
+import { StoredConversation } from './stored-conversation.ts';
+import { lookUpWithChoices } from './taken-choice.ts';
+
+/** The conversations of one scope are in every eighth group, so that a search asks only those. */
+const GROUP_STRIDE = 8;
+
+/** A conversation as read around one anchor. `last` is the stored message at the anchor's seq. */
+export interface Anchored extends Found {
+  readonly anchor: Anchor;
+  readonly last: StoredMessage;
+  /** The request's answer, if it is another choice than `last`, which it then replaces. */
+  readonly choice?: SentMessage | undefined;
+}
+
+export class AppScope {
+  /** All messages of the request. */
+  readonly messages: readonly SentMessage[];
+  readonly hasher: HistoryHasher;
+  readonly #running: RunningCall;
+  readonly #call: ModelCall;
+  readonly #app: App;
+  readonly #firstGroup: number;
+  #hits: readonly MarkHit[] = [];
+
+  /** Throws ApiError invalid_request. */
+  constructor(running: RunningCall, app: App) {
+    const { protocol, body } = running.call;
+    this.#call = running.call;
+    this.#app = app;
+    this.#running = running;
+    this.messages = protocol.messagesOf(body);
+    const lookup = {
+      cache: running.parts.checkpoints,
+      api: protocol.path,
+      prefixes: body.prefixes,
+    };
+    this.hasher = new HistoryHasher(app.scope, this.messages, lookup);
+    this.#firstGroup = groupOf(app.scope) % GROUP_STRIDE;
+  }
+
+  /** Index hits of all the request's fingerprints. Empty until `lookUpAll`. */
+  get hits(): readonly MarkHit[] {
+    return this.#hits;
+  }
+
+  async lookUpAll(): Promise<readonly MarkHit[]> {
+    const { answers } = this.hasher;
+    const keys = [...answers.flatMap(indexKeysOf), ...answers.map(detachedKeyOf)];
+    this.#hits = await this.lookUpWithChoices(keys);
+    return this.#hits;
+  }
+
+  /** The unique match, if confirmed. Otherwise tries once more, without that conversation. */
+  async confirmedMatch(hits: readonly MarkHit[], tries = 2): Promise<Candidate | null> {
+    const match = uniqueMatch(this.hasher.answers, hits);
+    if (match === null || (await this.#isConfirmedByLog(match))) return match;
+    const others = hits.filter(({ context }) => context !== match.context);
+    return tries > 1 ? this.confirmedMatch(others, tries - 1) : null;
+  }
+
+  /**
+   * A match by the text of one answer counts if the log has the same question before that answer.
+   * It also counts if the request has no other answer and the log ends with this one, because an
+   * append removes nothing.
+   */
+  async #isConfirmedByLog(match: Candidate): Promise<boolean> {
+    if (match.isConfirmed) return true;
+    const found = await this.read(match, NEAR_MESSAGES);
+    if (found === null) return false;
+    const { log, anchor, last } = found;
+    const stored = log.messages.filter(({ seq }) => seq <= anchor.seq);
+    const sent = this.messages.slice(0, anchor.answer.end);
+    if (answerSameQuestion(stored, sent)) return true;
+    const onlyAppends = this.hasher.answers.length === 1 && log.messages.at(-1) === last;
+    // But a program's fixed welcome may equal the model's first answer in an unrelated chat.
+    const mayBeWelcome =
+      !sent.some(({ role }) => role === 'user') && stored.filter(receiptOf).length === 1;
+    return onlyAppends && !mayBeWelcome;
+  }
+
+  lookUp(keys: readonly string[], consistency: Consistency) {
+    const length = GROUP_COUNT / GROUP_STRIDE;
+    const groups = Array.from({ length }, (_, i) => this.#firstGroup + i * GROUP_STRIDE);
+    return this.#running.parts.store.marks.find({ groups, marks: keys }, consistency);
+  }
+
+  lookUpWithChoices(keys: readonly string[]): Promise<MarkHit[]> {
+    return lookUpWithChoices(keys, {
+      hasher: this.hasher,
+      messages: this.messages,
+      lookUp: (all) => this.lookUp(all, 'linearizable'),
+      conversationOf: (context) => this.conversation(context),
+    });
+  }
+
+  /**
+   * Reads the log from the first anchor that has not been removed, and `before` older messages.
+   * Null if there is no such anchor within SEARCHED_MAX messages of the end.
+   */
+  async read(
+    { context, anchors }: Candidate,
+    before = 0,
+    how?: Consistency,
+  ): Promise<Anchored | null> {
+    const conversation = this.conversation(context);
+    const promptLength = promptOf(this.messages).length;
+    const info = await conversation.info(how);
+    if (info === null) return null;
+    for (const hit of anchors) {
+      const count = info.last_seq - hit.seq + 1;
+      if (count < 1 || count > SEARCHED_MAX) continue;
+      const isDetached = this.#hits.some(({ mark }) => mark === detachedKeyOf(hit.answer));
+      if (!isDetached) {
+        const log = await conversation.logEnd(count + before, promptLength);
+        const last = log.messages.find(({ seq }) => seq === hit.seq);
+        if (last === undefined) continue;
+        const choice = otherChoice(last, answerBefore(this.messages, hit.answer.end));
+        // A choice that later messages follow was taken too, so it is not edited.
+        const mayEdit = last === log.messages.at(-1) && this.#call.rights.includes('write');
+        if (choice === undefined || mayEdit)
+          return { conversation, info, log, anchor: hit, last, choice };
+      }
+      const log = await conversation.logEnd(count + NEAR_MESSAGES, promptLength);
+      const anchor = anchorAtQuestion(hit, log, this.messages);
+      const last = log.messages.find(({ seq }) => seq === anchor?.seq);
+      if (anchor && last) return { conversation, info, log, anchor, last };
+    }
+    return null;
+  }
+
+  conversation(context: string): StoredConversation {
+    return new StoredConversation(this.#running.parts.store, context, this.#call.client);
+  }
+
+  /** An id in one of the scope's groups. All attempts with one Idempotency-Key get the same. */
+  newContextId(purpose: string): string {
+    const app = this.#app;
+    const key = this.#call.idempotencyKey;
+    const seed = key === null ? randomUUID() : `${app.scope} ${app.caller} ${key} ${purpose}`;
+    for (let i = 0; ; i++) {
+      const id = app.contextNamed(hash('sha256', `${i} ${seed}`).slice(0, 20));
+      if (groupOf(id) % GROUP_STRIDE !== this.#firstGroup) continue;
+      this.#call.ownIds.push(id);
+      return id;
+    }
+  }
+}
