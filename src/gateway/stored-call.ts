@@ -134,7 +134,11 @@ export class StoredCall {
     if (begun.isCreated && this.#running.call.idempotencyKey === null) {
       await begun.open.cancel(question);
       await persist(() => store.purge(context));
-    } else if (begun.isCreated && begun.kind === 'turn' && (await store.keepsPeople())) {
+    } else if (
+      begun.isCreated &&
+      begun.kind === 'turn' &&
+      (await store.keepsPeople().catch(() => false))
+    ) {
       await begun.open.cancel();
       // A retry needs the id that its key gives, and may have written there already.
       await persist(() => store.clear(context, begun.version)).catch(nullOn('conflict'));

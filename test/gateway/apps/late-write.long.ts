@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
+import { ApiError } from '../../../src/base/errors.ts';
 import { newDirectory } from '../../storage/stores.ts';
 import { call, until } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
@@ -75,6 +76,13 @@ test('a retry that was faster than that erasure stays', async (t) => {
   await until('the erasure is proposed', () => clear.mock.callCount() > 0);
   await assert.rejects(clear.mock.calls[0]?.result ?? assert.fail(), { code: 'conflict' });
   assert.deepEqual(await stored(id), ['Q1', telling('A2')]);
+});
+
+test('with a key it is taken back while the format of the cluster is unknown', async (t) => {
+  const unknown = () => Promise.reject(new ApiError('raft_unavailable', ''));
+  const after = async () => t.mock.method(store, 'keepsPeople', unknown);
+  const id = await askWithLateWrite(t, 'upgrading', KEY, { after });
+  await until('it is taken back', async () => (await stored(id)).length === 0);
 });
 
 test('it is refused if its user has been erased', async (t) => {
