@@ -1,5 +1,5 @@
 /** Spoken answers of Chat Completions. A program sends one back as the id of its audio, without words. */
-import { asObject } from '../../base/json.ts';
+import { asObject, stringFrom } from '../../base/json.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { choicesIn } from '../end/receipt.ts';
@@ -50,5 +50,5 @@ function withWords({ spelt: _, ...message }: SentMessage, text: string): SentMes
 }
 
 function wordsOf({ parts }: ItemMessage): string {
-  return parts.map(({ type, text }) => (type === 'text' ? String(text ?? '') : '')).join('');
+  return parts.map(({ type, text }) => (type === 'text' ? stringFrom(text ?? '') : '')).join('');
 }

@@ -1,6 +1,13 @@
 /** OpenAI's Chat Completions in the gateway. */
 import { parseExact } from '../../base/exact-json.ts';
-import { asObject, isObject, listIn, stringFrom, type JsonObject } from '../../base/json.ts';
+import {
+  asObject,
+  isObject,
+  listIn,
+  numberFrom,
+  stringFrom,
+  type JsonObject,
+} from '../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
@@ -36,7 +43,7 @@ export const chatCompletions: Protocol = {
   namesContext: false,
   ownOf: () => ({}),
   accumulator(request) {
-    const choiceCount = Math.max(1, Number(request['n']) || 1);
+    const choiceCount = Math.max(1, numberFrom(request['n']) || 1);
     return new ChatAccumulator({ showsUsage: asksForUsage(request), choiceCount });
   },
   answerOf({ choices, ...head }) {
