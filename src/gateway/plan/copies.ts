@@ -6,7 +6,9 @@
 import { COPY_MARK } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
+import { choicesIn } from '../end/receipt.ts';
 import { itemKeysOf } from './history.ts';
+import { audioId } from './spoken-answers.ts';
 
 type Copies = TurnWrite['copies'];
 
@@ -45,7 +47,20 @@ export function copiesAmong(
   const made = added.flatMap(({ seq }, index) => (seq === undefined ? [] : [{ index, seq }]));
   const copied = new Set(made.map(({ seq }) => seq));
   const others = removed.filter(({ seq }) => !copied.has(seq));
-  return withMatches(made, { originals: others, added });
+  return withMatches([...made, ...spokenChoices(others, added)], { originals: others, added });
+}
+
+/** The receipt of an answer has the words of all its spoken choices, so it is the original of each. */
+function spokenChoices(removed: readonly StoredMessage[], added: readonly NewMessage[]): Copies {
+  const seqs = new Map(
+    removed.flatMap((message) =>
+      Object.keys(choicesIn(message)?.transcripts ?? {}).map((id) => [id, message.seq] as const),
+    ),
+  );
+  return added.flatMap((message, index) => {
+    const seq = seqs.get(audioId(message) ?? '');
+    return seq === undefined ? [] : [{ index, seq }];
+  });
 }
 
 interface Earlier {
