@@ -95,6 +95,17 @@ function linkIn(text: string, linked: LinkedAttachments): Match | null {
   return head === '' || DATA_URL.test(head) ? { sha, text: `${head}${start}${referenceText(sha)}`, content: null } : null;
 }
 
+export function isLink(text: string): boolean {
+  return LINK.test(text);
+}
+
+/** The SHA-256 of the file that a string holds or links to; undefined if the string stays in its message. */
+export function fileDigest(text: string): string | undefined {
+  if (text.length < ATTACHMENT_CHARS_MIN) return LINK.exec(text)?.[1];
+  const bytes = Buffer.from(text);
+  return fileIn(bytes, -1, bytes.length)?.sha;
+}
+
 /** SHA-256s of the links in a body, whatever their place; the first LINKS_MAX. */
 export function linksIn(body: Buffer): readonly string[] {
   const first = body.indexOf(LINK_PART);

@@ -4,7 +4,7 @@
  */
 export { EVERY_APP, forkedWithDefaults, isPlain, withAppDefaults } from './app-defaults.ts';
 export type { AppDefaults, ContextDefaults } from './app-defaults.ts';
-export { linksIn } from './attachments.ts';
+export { fileDigest, isLink, linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
 export { CHAT_MESSAGE_FIELDS } from '../messages/chat-messages.ts';
 export { CLAIM_BODY, CLAIM_PATTERN, decodeClaimToken, encodeClaimToken, parseClaim } from './claim-requests.ts';

@@ -4,13 +4,17 @@
  * layout, and a program may drop reasoning or respell arguments.
  */
 import { stringFrom } from '../../base/json.ts';
+import { isLink } from '../../ingest/index.ts';
 import { settingChanges } from '../../messages/directives.ts';
 import { FILE, itemKey } from '../../messages/item-keys.ts';
+import { ATTACHMENT_CHARS_MIN } from '../../messages/message-limits.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
 
 /** Comparisons for each item that a search may take. Repeated texts would make it quadratic. */
 const WORK_FACTOR = 64;
+/** Base64 that counts as a large file. */
+const ANY_FILE = 'A'.repeat(ATTACHMENT_CHARS_MIN);
 
 /** One text, call or result. */
 export interface Item {
@@ -65,6 +69,20 @@ function keysOf(message: ItemMessage, speaker: string): Keyed[] {
     const text = typeof part['text'] === 'string' ? part['text'].trim() : '';
     if (text !== '' && !text.startsWith('{')) return [{ key: `${speaker}: ${text}` }];
   }
+  const keys = plainKeysOf(message);
+  const mayHaveLinks = keys.some(({ key }) => key.includes(`":${FILE}`));
+  return mayHaveLinks ? plainKeysOf(withFilesForLinks(message)) : keys;
+}
+
+/** The log is read with links in place of large files, and a part with a link reads as an unknown one. */
+function withFilesForLinks(message: ItemMessage): ItemMessage {
+  const parts = JSON.parse(JSON.stringify(message.parts), (_, value: unknown) =>
+    typeof value === 'string' && isLink(value) ? ANY_FILE : value,
+  ) as ItemMessage['parts'];
+  return { ...message, parts };
+}
+
+function plainKeysOf(message: ItemMessage): Keyed[] {
   return itemsOfMessage(message, { isPlain: true })
     .map((item) => ({ key: itemKey(item), callId: item['call_id'] }))
     .filter(({ key }) => key !== '');

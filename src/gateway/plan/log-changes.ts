@@ -17,10 +17,10 @@ import { answerBefore, otherChoice } from './choices.ts';
 import { copiesAmong, copyOf } from './copies.ts';
 import * as history from './history.ts';
 import { itemId, namedId } from './item-references.ts';
+import { overlapOfRepeat } from './repeated-question.ts';
 import { earlierAnswer, type Attempt } from './retries.ts';
 import { withTranscripts } from './spoken-answers.ts';
 import { echoPlaces, receiptOf, type RepeatedFields } from '../end/receipt.ts';
-import { isRefusal } from '../protocols/openai.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 
 /** Most messages at a log's end that are searched for a request's history. */
@@ -122,11 +122,11 @@ export function isSideRequest(log: LogEnd, request: TurnRequest): boolean {
   const { messages, digest, isRetry } = request;
   if (messages.some((message) => history.itemsOf([message])[0]?.isAnswer)) return false;
   if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
-  const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
-  const stored = history.itemsOf(log.messages);
-  const repeat = overlapOfRepeat(log, { stored, sent }, request);
+  const asked = messages.filter((message) => !isSystem(message));
+  const repeat = request.mayWrite ? overlapOfRepeat(log.messages, asked) : null;
   if (repeat !== null && repeat.kept === repeat.known) return false;
-  return stored.some(({ key }, i) => key !== sent[i]?.key);
+  const sent = history.itemsOf(asked);
+  return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
 }
 
 interface Resolved {
@@ -191,7 +191,9 @@ function sharedMessages(
   const stored = history.itemsOf(log.messages);
   const sent = history.itemsOf(messages);
   const choice = takenChoice(log, messages, sent);
-  const overlap = overlapOf(log, { stored, sent, choice }, request);
+  const mayRepeat = request.mayWrite && request.mode !== 'whole' && request.afterSeq === null;
+  const repeat = mayRepeat ? overlapOfRepeat(log.messages, messages) : null;
+  const overlap = repeat ?? overlapOf(log, { stored, sent, choice }, request);
   if (overlap === null) return null;
   const { kept, known, hasGap = false } = overlap;
   const keptCount = (stored[kept - 1]?.owner ?? -1) + 1;
@@ -225,37 +227,14 @@ type Items = Record<'stored' | 'sent', readonly history.Item[]>;
 
 function overlapOf(
   log: LogEnd,
-  items: Items & { readonly choice: number },
-  request: TurnRequest,
+  { stored, sent, choice }: Items & { readonly choice: number },
+  { mode, afterSeq }: TurnRequest,
 ): history.Overlap | null {
-  const { stored, sent } = items;
-  const { mode, afterSeq } = request;
   if (afterSeq !== null) {
     const from =
       stored.findLastIndex(({ owner }) => (log.messages[owner]?.seq ?? 0) <= afterSeq) + 1;
     return history.overlapFrom(stored, sent, from);
   }
-  if (mode === 'whole') return overlapOfHistory(log, items, request);
-  return overlapOfRepeat(log, items, request) ?? overlapOfHistory(log, items, request);
-}
-
-/**
- * Overlap of a request that asks a refused question again, as with another model. Its answer replaces
- * the refusal. Null for any other request.
- */
-function overlapOfRepeat(log: LogEnd, { stored, sent }: Items, { mayWrite }: TurnRequest) {
-  const receipt = receiptOf(log.messages.at(-1));
-  if (receipt === undefined || !mayWrite) return null;
-  if (!isRefusal({ messages: log.messages.slice(-receipt.count), head: receipt.head })) return null;
-  const count = sent.findLastIndex(({ isAnswer }) => !isAnswer) + 1;
-  return count === 0 ? null : history.overlapBeforeAnswer(stored, sent, count);
-}
-
-function overlapOfHistory(
-  log: LogEnd,
-  { stored, sent, choice }: Items & { readonly choice: number },
-  { mode }: TurnRequest,
-): history.Overlap | null {
   const hasAnswer = sent.some(({ isAnswer }) => isAnswer);
   if (mode === 'new' || (mode === 'any' && !hasAnswer)) return history.overlapOfNew(stored, sent);
   // A program that has sent its whole history, and now sends no more, has gone back in it.

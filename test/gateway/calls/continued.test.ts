@@ -2,13 +2,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Anthropic, { BetaFallbackState, betaRefusalFallbackMiddleware } from '@anthropic-ai/sdk';
+import { groupOf } from '../../../src/base/context-id.ts';
+import { erasuresOf } from '../../../src/contexts/records/erasures.ts';
 import { chatCompletions } from '../../../src/gateway/protocols/chat-completions.ts';
+import { rowsOf } from '../../../src/storage/index.ts';
 import { encodeMessage, event, json, say, send, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { assistant, startApps, system, telling } from '../apps/setup.ts';
 import { textsOf, user } from './setup.ts';
 
-const { model, url, get, client, stored, last, contextsOf, hold } = await startApps();
+const { model, url, node, get, client, stored, last, contextsOf, hold } = await startApps();
 const KINDS = ['apps', 'contexts'];
 
 const piece = (index: number, delta: object, finish_reason: string | null = null) => ({
@@ -156,6 +159,33 @@ test('a spoken answer has its words when it is stored again, after an edit or be
   ]);
 });
 
+test('the erasure of a spoken choice reaches the rewound one, whose receipt has its words', async () => {
+  await ask('contexts/erased', [user('Q')], ['a', 'b'].map(spoken));
+  await ask('contexts/erased', [user('Q'), byId('b'), user('R')], [assistant('End')]);
+  await call(`${url}/v1/contexts/erased/messages/3?erase=true`, 'DELETE');
+  const erasures = erasuresOf(rowsOf(node.storage, groupOf('erased')), 'erased');
+  assert.deepEqual(
+    erasures.map(({ fromSeq }) => fromSeq),
+    [3, 2],
+  );
+});
+
+test('a value of the program that has no number or text is passed on', async () => {
+  const odd = { toString: 1 };
+  const answer = { ...byId('a'), content: [{ type: 'text', text: odd }] };
+  for (const kind of KINDS) {
+    model.next.push((seen) => say(seen, 'A'));
+    const body = {
+      model: 'gpt-4o',
+      n: odd,
+      stream: true,
+      messages: [user('Q'), answer, user('R')],
+    };
+    const { status, text } = await call(`${url}/v1/${kind}/odd/chat/completions`, 'POST', body);
+    assert.equal(status, 200, text);
+  }
+});
+
 test('a stream that breaks off after its first choice is an error, whether the second has begun or not', async () => {
   for (const id of ['begun', 'due', null]) {
     const pieces = [piece(0, { content: 'Yes' }, 'stop'), piece(1, { content: 'Only if' })];
@@ -254,5 +284,48 @@ test("a question that is repeated after a refusal in OpenAI's APIs is stored onc
       await call(`${url}/v1/contexts/repeat${i}/${path}`, 'POST', body);
     }
     assert.deepEqual(await stored(`repeat${i}`), ['Q', 'A']);
+  }
+});
+
+test('a refused question with a large file is replaced only by one with that file', async () => {
+  for (const [fill, count] of [
+    [0, 2],
+    [1, 4],
+  ] as const) {
+    const refusal = { role: 'assistant', content: null, refusal: 'No' };
+    for (const [byte, answer] of [
+      [0, refusal],
+      [fill, assistant('A')],
+    ] as const) {
+      const image = `data:image/png;base64,${Buffer.alloc(99_000, Buffer.of(0, byte)).toString('base64')}`;
+      const content = [{ type: 'image_url', image_url: { url: image } }];
+      await ask(`contexts/file${fill}`, [{ role: 'user', content }], [answer]);
+    }
+    assert.equal((await stored(`file${fill}`)).length, count);
+  }
+});
+
+test('a history with a large picture is stored once, in each API', async () => {
+  const data = Buffer.alloc(90_000).toString('base64');
+  const link = `data:image/png;base64,${data}`;
+  const ways = [
+    ['chat/completions', 'messages', { type: 'image_url', image_url: { url: link } }],
+    ['responses', 'input', { type: 'input_image', image_url: link }],
+    [
+      'v1/messages',
+      'messages',
+      { type: 'image', source: { type: 'base64', media_type: 'image/png', data } },
+    ],
+  ] as const;
+  for (const [i, [path, member, picture]] of ways.entries()) {
+    const question = { role: 'user', content: [picture] };
+    for (const history of [[question], [question, assistant('A'), user('R')]]) {
+      model.next.push((seen) => say(seen, 'A'));
+      await call(`${url}/v1/contexts/picture${i}/${path}`, 'POST', {
+        model: 'gpt-4o',
+        [member]: history,
+      });
+    }
+    assert.equal((await get(`picture${i}`))['last_seq'], 4, path);
   }
 });
