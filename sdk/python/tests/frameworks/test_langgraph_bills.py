@@ -104,6 +104,27 @@ class Bills(unittest.TestCase):
             list(agent(ask, saver).stream({"messages": question}, config | {"callbacks": callbacks}, stream_mode=mode))
             self.assert_billed(calls + has_handler)
 
+    def test_a_stream_of_claude_is_unpriced_in_a_dearer_mode_or_after_a_search(self) -> None:
+        def assert_unpriced(ask: Callable[[Any], Any], unpriced: int) -> None:
+            model, saver = self.start("anthropic"), self.saver()
+            config = self.config | {"callbacks": [saver.usage_handler(self.config)]}
+            graph = agent(lambda _: {"messages": ask(model)}, saver)
+            list(graph.stream({"messages": "Brief"}, config, stream_mode="messages"))
+            until("the report", lambda: self.client.costs(prefix=self.id_)["total"]["calls"])
+            self.assertEqual(self.client.costs(prefix=self.id_)["total"]["unpriced_calls"], unpriced)
+
+        def in_region(model: Any, region: str) -> Any:
+            return AIMessage(model.model_copy(update={"inference_geo": region}).invoke("Brief").text)
+
+        searched = AIMessage(
+            [{"type": "server_tool_use", "id": "s", "name": "web_search", "input": {}}],
+            response_metadata={"model_name": "claude-sonnet-4-6", "model_provider": "anthropic"},
+            usage_metadata={"input_tokens": 9, "output_tokens": 9, "total_tokens": 18},
+        )
+        assert_unpriced(lambda model: in_region(model, "global"), 0)
+        assert_unpriced(lambda model: in_region(model, "us"), 1)
+        assert_unpriced(lambda _: searched, 1)
+
     def test_a_cancelled_run_is_one_unmeasured_call(self) -> None:
         async def cancel(model: Any) -> None:
             async def ask(state: Any) -> Any:

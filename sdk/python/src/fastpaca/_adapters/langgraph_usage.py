@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from .._context import AsyncContext, api_settings
 from .._net import run
-from .usage import hosted_tools, report_usage
+from .usage import hosted_tools, price_modes, report_usage
 
 KNOWN_MAX = 100_000
 """Answers that a saver remembers. The oldest are evicted."""
@@ -60,8 +60,14 @@ class UsageHandler(BaseCallbackHandler):
         self._requests: dict[object, dict[str, Any]] = {}
 
     def on_chat_model_start(self, serialized: Any, messages: Any, *, run_id: Any, **call: Any) -> None:
-        names, url = call["metadata"], serialized.get("kwargs", {}).get("openai_api_base")
-        self._requests[run_id] = {"provider": url or names.get("ls_provider"), "model": names.get("ls_model_name")}
+        names, fields = call["metadata"], serialized.get("kwargs", {})
+        given = call.get("invocation_params") or {}
+        asked = {**fields, **(fields.get("model_kwargs") or {}), **given}
+        self._requests[run_id] = {
+            "provider": fields.get("openai_api_base") or names.get("ls_provider"),
+            "model": names.get("ls_model_name"),
+            "modes": price_modes(asked),
+        }
 
     def on_llm_new_token(self, token: Any, *, run_id: Any, **call: Any) -> None:
         self._requests.get(run_id, {})["id"] = str(run_id)
@@ -79,6 +85,9 @@ class UsageHandler(BaseCallbackHandler):
     def _send(self, request: Mapping[str, Any], reports: list[dict[str, Any]]) -> None:
         for report in reports if request and self._known.is_on else ():
             fields = {"provider": request["provider"], "model": report.get("model") or request["model"]}
+            # A stream of Claude keeps none of the provider's usage, so the requested modes apply.
+            if report.get("usage") and "raw" not in report["usage"]:
+                fields["usage"] = report["usage"] | request["modes"]
             # The first call of a thread may end before its first write.
             run(report_usage(self._context, create=api_settings(self._context._settings), **report | fields))
 
@@ -98,7 +107,8 @@ def _report_of(answer: AIMessage) -> dict[str, Any] | None:
     if provider in ("anthropic", "openai") and isinstance(raw, dict):
         usage["raw"] = raw
     blocks = [block for block in answer.content if isinstance(block, dict)]
-    usage |= hosted_tools(block.get("name" if block.get("type") == "server_tool_call" else "type") for block in blocks)
+    named = ("server_tool_call", "server_tool_use")
+    usage |= hosted_tools(block.get("name" if block.get("type") in named else "type") for block in blocks)
     return {"provider": provider, "model": model, "service_tier": response.get("service_tier"), "usage": usage}
 
 

@@ -15,7 +15,7 @@ from pydantic_ai.models import ModelRequestContext
 from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
-from .usage import hosted_tools, report_usage
+from .usage import hosted_tools, price_modes, report_usage
 
 M = TypeVar("M")
 
@@ -89,8 +89,7 @@ class Meter(AbstractCapability[Any]):
             # Programs reach other providers through the packages of these two.
             url = call.provider_url if call.provider_name in ("openai", "anthropic") else None
             details = call.provider_details or {}
-            # Claude's usage has these, and they change its price.
-            modes = {name: details[name] for name in ("speed", "inference_geo") if name in details}
+            modes = price_modes(details)
             tools = hosted_tools(part.tool_name for part in call.parts if part.part_kind == "builtin-tool-call")
             with anyio.CancelScope(shield=True):
                 await report_usage(

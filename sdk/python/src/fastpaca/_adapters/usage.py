@@ -6,7 +6,7 @@ import asyncio
 import atexit
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from threading import Thread
 from typing import Any
 
@@ -31,6 +31,11 @@ def hosted_tools(kinds: Iterable[object]) -> dict[str, int]:
     paid = ("web_search", "x_search", "file_search", "code_interpreter", "code_execution", "image_generation")
     count = sum(str(kind).removesuffix("_call") in paid for kind in kinds)
     return {"hosted_tool_requests": count} if count else {}
+
+
+def price_modes(fields: Mapping[str, Any]) -> dict[str, str]:
+    """The members of a usage that change Claude's price. Frameworks keep them elsewhere."""
+    return {name: fields[name] for name in ("speed", "inference_geo") if isinstance(fields.get(name), str)}
 
 
 async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, **report: Any) -> None:
