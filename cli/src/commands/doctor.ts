@@ -6,7 +6,7 @@ import { assertRights } from '../access.ts';
 import type { Examined, Found } from '../broken-messages.ts';
 import type { Status } from '../cluster-events.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
-import { jobProblems, missingLines, type Jobs } from '../diagnostics/jobs.ts';
+import { askPatiently, jobProblems, missingLines, type Jobs } from '../diagnostics/jobs.ts';
 import { limitProblems } from '../diagnostics/limits.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
@@ -97,7 +97,7 @@ async function checkNodes(command: Command, session: Session, waiting: number | 
   await checkDisks(command, session);
   await checkUpstream(command, session);
   await checkLimits(command, session);
-  const jobs = await session.client.request<Jobs>({ path: '/cluster/jobs' });
+  const jobs = await askPatiently(() => session.client.request<Jobs>({ path: '/cluster/jobs' }));
   checkJobs(command, jobs);
   explainSummaries(command, jobs, waiting);
 }

@@ -20,6 +20,7 @@ export interface JobSummary {
 
 const WORST_FIRST = ['failing', 'behind', 'ok', 'off'] as const;
 const STORE_ERRORS = ['raft_unavailable', 'read_only', 'timeout'];
+const ATTEMPTS_MAX = 5;
 const LIST = new Intl.ListFormat('en');
 
 const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly remedy: string }>> = {
@@ -48,6 +49,15 @@ const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly reme
   },
   backup: { unit: 'backup', remedy: 'Check the schedule and the output of fastpaca backup.' },
 };
+
+/** A node has a second to tell its jobs, which a busy one can miss. So it is asked again. */
+export async function askPatiently(ask: () => Promise<Jobs>): Promise<Jobs> {
+  for (let attempt = 1; ; attempt++) {
+    const answer = await ask();
+    const isSilent = answer.missing.some(({ reason }) => reason === 'unreachable');
+    if (!isSilent || attempt === ATTEMPTS_MAX) return answer;
+  }
+}
 
 export function summariesOf({ jobs }: Jobs): JobSummary[] {
   return [...new Set(jobs.map(({ name }) => name))].map((name) => {
