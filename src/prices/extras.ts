@@ -3,7 +3,7 @@
  * hosted tool or a service tier. A report stores each extra among its units. The call has a price
  * only if every extra has a rate.
  */
-import { isObject, type JsonObject } from '../base/json.ts';
+import { isObject, stringFrom, type JsonObject } from '../base/json.ts';
 import type { Units } from './read-usage.ts';
 
 /** Marks a pass whose extras need rates. A pass of release 0.2.0 lacks it, and keeps its price. */
@@ -126,7 +126,7 @@ export function usageOfResponse(response: JsonObject): JsonObject | null {
   const searches = isObject(told) && isObject(told['web_search']) ? told['web_search'] : {};
   // Not every item is charged, and the preview tool has other prices than the table's.
   const isPreview = objectsIn(tools).some(({ type }) =>
-    String(type).startsWith('web_search_preview'),
+    stringFrom(type).startsWith('web_search_preview'),
   );
   const billed = isPreview ? undefined : searches['num_requests'];
   const hosted = {

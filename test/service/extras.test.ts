@@ -90,6 +90,7 @@ test('the hosted tools of a response count, although its usage omits them', asyn
   const responses = [
     [{ output: [{ type: 'mcp_call' }, null] }, 0.225],
     [{ output, tool_usage }, 0.245],
+    [{ tools: [{ type: { toString: 1 } }] }, 0.225],
     [{ output }, null],
     [{ output, tool_usage, tools: [{ type: 'web_search_preview' }] }, null],
     [{ output: [{ type: 'file_search_call' }] }, 0.2275],
