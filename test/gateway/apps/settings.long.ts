@@ -100,6 +100,20 @@ test('a chat that is older than its entry can be kept for ever', async () => {
   assert.deepEqual(await settingsOf(id), [null, 'summary']);
 });
 
+test('only a key that may write exempts the chat that it creates', async () => {
+  await save({ strict: { ttl_seconds: 900 } });
+  const body = { metadata: { app: 'strict' }, ttl_seconds: null };
+  for (const [id, key, ttl] of [
+    ['by-operator', OPERATOR, null],
+    ['by-app', keyOf('app'), 900],
+  ] as const) {
+    const { status } = await call(`${node.url}/v1/contexts/${id}`, 'PUT', body, bearer(key));
+    assert.equal(status, 201);
+    await ask('strict', id);
+    assert.deepEqual(await settingsOf(id), [ttl, 'last_n'], id);
+  }
+});
+
 test('a chat that is kept for ever stays so through export and import', async () => {
   const [kept, other] = [await create('moved'), await create('moved')];
   for (const id of [kept, other]) await ask('moved', id);
