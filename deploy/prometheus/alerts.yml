@@ -229,7 +229,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A daily limit misses model calls on {{ $labels.instance }}"
-          description: Their model has no price, so they count as $0. fastpaca doctor names it. Add it to FASTPACA_PRICES_FILE.
+          description: They have no price, so only their known rates count. fastpaca doctor names the model. Add it to FASTPACA_PRICES_FILE.
       - alert: FastpacaAppsStale
         expr: fastpaca_apps_stale{job="fastpaca"} == 1
         for: 5m
