@@ -38,6 +38,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   drills: {
     files: [
       'admin/backup',
+      'admin/backup-archive',
       'admin/backup-cold',
       'admin/ledger',
       'admin/marks',
@@ -45,6 +46,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'admin/upstream-check',
       'archiver/people',
       'archiver/repair',
+      'cli/archive',
       'cli/cluster',
       'cli/import-again',
       'cli/large-files',
@@ -58,8 +60,10 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cluster/membership',
       'cluster/new-nodes',
       'cluster/routine',
+      'cluster/slow-links',
       'cluster/versions',
       'contexts/window-cluster',
+      'docs/archive-recovery',
       'gateway/apps/daily-limit',
       'gateway/calls/odd-values',
       'ingest/large-texts',
