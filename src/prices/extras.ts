@@ -4,6 +4,7 @@
  * only if every extra has a rate.
  */
 import { isObject, stringFrom, type JsonObject } from '../base/json.ts';
+import { MODES, PAID_COUNTS, snakeCase, TOKEN_COUNT, TOOL_COUNT } from '../messages/usage-names.ts';
 import type { Units } from './read-usage.ts';
 
 /** Marks a pass whose extras need rates. A pass of release 0.2.0 lacks it, and keeps its price. */
@@ -16,8 +17,6 @@ export const UNLISTED = 'unlisted';
 /** Units that pay the standard rates, unless the model has another. Some are parts of an extra. */
 const STANDARD_UNIT =
   /^(?:input(?:_text|_image|_video)?|input_\w*tool|output(?:_text|_reasoning)?|cache_\w*read|cache_write(?:_5m)?)_tokens$/;
-/** Members that choose a price list. */
-const MODES = ['service_tier', 'traffic_type', 'speed', 'inference_geo'];
 /** LangChain repeats a text when it joins chunks. */
 const STANDARD_MODE =
   /^(?:standard(?:_only)?|default|auto|on_demand|global|not_available|unspecified|(?:service_tier|traffic_type)_)*$/i;
@@ -29,9 +28,6 @@ const TOKEN_WORDS = new Set(
     /\s+/,
   ),
 );
-const TOKEN_COUNT = /^_?(.+)_(?:tokens|token_count)$/;
-/** xAI's counts of tools, and Mistral's of audio. */
-const PAID_COUNTS = ['num_sources_used', 'num_server_side_tools_used', 'prompt_audio_seconds'];
 const FREE_TOOLS = ['web_fetch_requests', 'tool_search_requests'];
 const UNITS_OF_TOOLS = new Map([
   ['web_search_requests', 'web_searches'],
@@ -94,7 +90,7 @@ function isOtherMode({ parent, name, value }: Member, tier: string): boolean {
 function isUnreadCount({ parent, name, value }: Member, units: Units): boolean {
   if (typeof value !== 'number' || value <= 0) return false;
   if (PAID_COUNTS.includes(name)) return true;
-  if (parent === 'server_tool_use' || name.endsWith('_requests'))
+  if (parent === 'server_tool_use' || TOOL_COUNT.test(name))
     return !FREE_TOOLS.includes(name) && !units[UNITS_OF_TOOLS.get(name) ?? ''];
   const isRead = (word: string): boolean =>
     TOKEN_WORDS.has(word) || extrasIn(units).some((unit) => unit.split('_').includes(word));
@@ -111,10 +107,6 @@ function membersIn(usage: JsonObject): Member[] {
     }
   }
   return members;
-}
-
-function snakeCase(name: string): string {
-  return name.replace(/(?<=[a-z\d])(?=[A-Z])/g, '_').toLowerCase();
 }
 
 /** A response's usage. The Responses API tells of its hosted tools beside it, so they are added. */

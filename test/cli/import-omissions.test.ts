@@ -6,7 +6,9 @@ import { parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
+import { usageIn } from '../../cli/src/formats/usage.ts';
 import { classifyPart } from '../../src/messages/tool-parts.ts';
+import { Prices, readReport } from '../../src/prices/index.ts';
 import { save } from './files-fixtures.ts';
 import { fileText, TIME, type Sample } from './import-samples.ts';
 
@@ -106,6 +108,53 @@ test('columns of tokens are billed, as spreadsheets and pandas write them', asyn
   assert.deepEqual((await read([wrapped])).billed, ['m 9 1']);
   const grouped = await read([row, { ...row, content: 'b' }], { groupBy: 'id' });
   assert.deepEqual(grouped.billed, ['m 9 1', 'm 9 1']);
+});
+
+test('a column changes the price as a member of a usage does', async () => {
+  const prices = await Prices.load(new Map());
+  const counts = { prompt_tokens: '1000', completion_tokens: '100' };
+  const cases: [fields: object, usd: number | null][] = [
+    [{ audio_tokens: '0', speed: 'standard', max_tokens: '99', budget_tokens: '99' }, 0.0035],
+    [{ reasoning_tokens: '50', speed: '41.5', inference_geo: 'NULL' }, 0.0035],
+    [{ audio_tokens: '600' }, null],
+    [{ 'Audio Tokens': '600.0' }, null],
+    [{ 'usage.prompt_tokens_details.audio_tokens': '600' }, null],
+    [{ prompt_tokens_details: '{"audio_tokens":600}' }, null],
+    [{ input_audio_tokens: '600' }, 0.0212],
+    [{ speed: 'fast' }, null],
+    [{ inferenceGeo: 'us' }, null],
+    [{ web_search_requests: '2' }, null],
+    [{ usage: { prompt_tokens: 1000 }, speed: 'fast' }, null],
+    [{ usage: { input: 400, input_audio_tokens: 300 } }, null],
+    [{ metrics: { prompt_tokens: 1000, prompt_audio_tokens: 600 } }, null],
+  ];
+  for (const [fields, usd] of cases) {
+    const recorded = usageIn({ ...counts, ...fields }) ?? assert.fail();
+    const usage = await readReport({ usage: recorded.usage });
+    const call = { usage, stampMs: Date.parse('2026-12-01'), ttlSeconds: 0 };
+    assert.equal(prices.usdOf('gpt-audio', call), usd, JSON.stringify(fields));
+  }
+});
+
+test('reasoning is billed once, and has no note', async () => {
+  const cases: [columns: object, output: number][] = [
+    [{ reasoning_tokens: 50 }, 100],
+    [{ reasoning_tokens: 50, total_tokens: 1150 }, 150],
+    [{ reasoning_tokens: 300 }, 400],
+    [{ thoughts_token_count: 50 }, 150],
+    [{ thoughts_token_count: 50, total_tokens: 1100 }, 100],
+  ];
+  for (const [columns, output] of cases) {
+    const row = { ...answer, model: 'm', prompt_tokens: 1000, completion_tokens: 100, ...columns };
+    assert.deepEqual(await read([row]), { chats: ['a'], billed: [`m 1000 ${output}`], notes: '' });
+  }
+});
+
+test('a row with only a call is not named as empty', async () => {
+  const cell = `"${JSON.stringify([call]).replaceAll('"', '""')}"`;
+  const head = 'chat_id,role,content,tool_calls,tool_call_id\n7,user,q,,\n';
+  assert.equal((await read(`${head}7,assistant,,${cell},\n7,tool,,,c\n`)).notes, '');
+  assert.match((await read(`${head}7,assistant,,,\n`)).notes, /stored as empty messages/);
 });
 
 test('tokens that are not billed are named', async () => {

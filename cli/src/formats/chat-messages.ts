@@ -149,7 +149,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   for (const name of Object.keys(beside)) fields.take(plainName(name));
   const text = isScalar(content) ? (said[0]?.['text'] ?? null) : null;
   const parts = withOtherParts(said, fields, { beside, text, reading });
-  if (reading.isCsv && content === '' && parts.length === 1) {
+  if (reading.isCsv && content === '' && isOnlyContent(parts)) {
     reading.note('rows without content are stored as empty messages');
   }
   const idFields = ['id', 'messageid', 'uuid'].filter(
@@ -179,6 +179,10 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
   };
   const isExported = isVerbatim && 'inserted_at' in record;
   return { ...position, message, isOwn: isExported, ...(isExported && { isExported }) };
+}
+
+function isOnlyContent(parts: readonly Json[]): boolean {
+  return parts.length === 1 && !parts.some(isToolPart);
 }
 
 /** `isOpen`: the layout allows roles of the application's own, as the API does. */

@@ -1,4 +1,11 @@
 /** Recorded model calls. The server reads a provider's usage; this file reads flat counts. */
+import {
+  MODES,
+  PAID_COUNTS,
+  snakeCase,
+  TOKEN_COUNT,
+  TOOL_COUNT,
+} from '../../../src/messages/usage-names.ts';
 import { Fields, filtered, idOf, isJson, isScalar, isText, objectIn } from './fields.ts';
 import { plainName, unpacked, type Json } from './fields.ts';
 import type { Entry, RecordedUsage } from './format.ts';
@@ -26,9 +33,16 @@ const WRITTEN = names('cachewritetokens cachewrite cachecreation promptdetails.c
 const READ_BESIDE = names('cachereadinputtokens inputcacheread inputcachedtokens');
 const WRITTEN_BESIDE = names('cachecreationinputtokens cachewriteinputtokens inputcachecreation');
 const TOOLS_BESIDE = names('tooluseprompttokencount tool');
-const COUNTS = new Set(
-  [INPUT, OUTPUT, TOTAL, READ, WRITTEN, READ_BESIDE, WRITTEN_BESIDE, TOOLS_BESIDE].flat(),
-);
+/** The output includes them, unless it is too small. */
+const REASONING = names('reasoningtokens reasoningoutputtokens outputreasoningtokens');
+/** Gemini's count, which stands beside the output. */
+const THOUGHTS = names('thoughtstokencount');
+const COUNTS = new Set([
+  ...[INPUT, READ, WRITTEN, READ_BESIDE, WRITTEN_BESIDE, TOOLS_BESIDE].flat(),
+  ...[OUTPUT, REASONING, THOUGHTS, TOTAL].flat(),
+]);
+/** Further counts that the server reads in a flat usage. */
+const SERVER_COUNT = /^((in|out)put(audio|image)|cachewrite(5m|1h))tokens$/;
 /** Plain names of counts, as opposed to the limits of a request. */
 const COUNT_NAME = /^(?!.*(max|budget|limit)).*(tokens|tokencount|evalcount)/;
 /** Such as `metadata.usage.inputTokens`. */
@@ -37,10 +51,11 @@ const DEPTH_MAX = 3;
 /** Of a response, a message or a record of a trace; undefined if it has none. */
 export function usageIn(value: unknown): RecordedUsage | undefined {
   const fields = new Fields(objectIn(value));
-  const usage =
+  const counts =
     HOLDERS.map((name) => readCounts(name, objectIn(unpacked(fields.get(name))))).find(Boolean) ??
     readCounts('tokens', columnsIn(objectIn(value)));
-  if (usage === undefined) return undefined;
+  if (counts === undefined) return undefined;
+  const usage = { ...Object.fromEntries(extrasIn(objectIn(value))), ...counts };
   const details = new Fields(objectIn(fields.first('responsemetadata', 'providerdetails')));
   const textOf = (spellings: readonly string[]): string | undefined =>
     [fields, details].map((each) => each.get(each.find(spellings, isText))).find(isText);
@@ -67,7 +82,9 @@ export function unbilledFields(record: Json, isBilled: boolean): string[] {
     if (!hasTokens(key, value, 0)) return false;
     if (!isBilled) return true;
     // An object beside a billed call holds or repeats its usage.
-    return isScalar(unpacked(value)) && !(COUNTS.has(columnName(key)) && isCount(value));
+    if (!isScalar(unpacked(value))) return false;
+    const name = columnName(key);
+    return !(isCount(value) && (COUNTS.has(name) || SERVER_COUNT.test(name)));
   });
 }
 
@@ -90,6 +107,25 @@ function columnsIn(row: Json): Json {
   return Object.fromEntries(Object.entries(columns).map(([key, cell]) => [columnName(key), cell]));
 }
 
+/** The fields beside the counts that can change a price, by the names of a usage. The server judges them. */
+function extrasIn(record: Json, depth = 0): [name: string, value: unknown][] {
+  return Object.entries(record).flatMap(([key, value]): [string, unknown][] => {
+    const name = snakeCase(key.trim().replace(/^.*\./, '')).replace(/[\s-]+/g, '_');
+    if (MODES.includes(name)) return isMode(value) ? [[name, value]] : [];
+    const hasTokens = COUNT_NAME.test(plainName(key)) && !COUNTS.has(columnName(key));
+    const details = hasTokens ? unpacked(value) : undefined;
+    if (isJson(details)) return depth < DEPTH_MAX ? extrasIn(details, depth + 1) : [];
+    const isPaid = PAID_COUNTS.includes(name) || TOOL_COUNT.test(name);
+    const count = isPaid || (hasTokens && TOKEN_COUNT.test(name)) ? countOf(value) : undefined;
+    return count ? [[name, count]] : [];
+  });
+}
+
+/** A column `speed` may also have tokens a second, and databases write an empty one as a word. */
+function isMode(value: unknown): boolean {
+  return isText(value) && /^\s*\p{L}/u.test(value) && !/^null$/i.test(value);
+}
+
 /** A flattened table has the column `usage.prompt_tokens`. */
 function columnName(key: string): string {
   return plainName(key).replace(/^.*\.|^usage/, '');
@@ -110,14 +146,18 @@ function readCounts(holder: string, usage: Json): Json | undefined {
   const isIncluded = total === given + output && beside <= given;
   const input = isIncluded ? given : given + beside;
   if (input === 0) return undefined;
+  const reasoning = count(REASONING) > output ? count(REASONING) : 0;
+  const thoughts = total === 0 ? count(THOUGHTS) : 0;
+  // Tracing tools mix the names of several shapes.
+  const isMixed = ['tokens', 'metrics'].includes(holder) || 'input' in usage;
   return {
     input_tokens: input,
     // Some count reasoning only in the total.
-    output_tokens: Math.max(output, total - input),
+    output_tokens: Math.max(output + Math.max(reasoning, thoughts), total - input),
     cache_read_tokens: count([...READ_BESIDE, ...READ]),
     cache_write_tokens: count([...WRITTEN_BESIDE, ...WRITTEN]),
-    // The server prefers this if it knows the shape. Tracing tools mix the names of several shapes.
-    raw: ['tokens', 'metrics'].includes(holder) || 'input' in usage ? undefined : usage,
+    // The server prefers `raw` if it knows the shape. It only checks whether `unread` changes the price.
+    ...(isMixed ? { unread: Object.fromEntries(extrasIn(usage)) } : { raw: usage }),
   };
 }
 
