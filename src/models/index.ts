@@ -15,7 +15,7 @@ import type { Upstream } from './upstream.ts';
 export { withReaders } from './answer-body.ts';
 export { AppUpstreams } from './app-upstreams.ts';
 export { brokenOff, CallMeter, completed, refused, type CallOutcome } from './call-meter.ts';
-export { OpenCall, type CallParts } from './open-call.ts';
+export { OpenCall, withoutAnswer, type CallParts } from './open-call.ts';
 export type { ContentRefusal, Medium } from './content-refusal.ts';
 export { persist } from './persist.ts';
 export { roughTokens } from './rough-tokens.ts';

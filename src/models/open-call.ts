@@ -210,7 +210,7 @@ export class OpenCall {
 }
 
 /** A call is completed only with its answer. */
-function withoutAnswer(report: Usage): Usage {
+export function withoutAnswer(report: Usage): Usage {
   const result = resultOf(report);
   return result?.status === 'completed'
     ? withResult(report, { ...result, status: 'failed' })

@@ -2,8 +2,9 @@
 import { ApiError } from '../../base/errors.ts';
 import type { Usage } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
-import type { CallOutcome } from '../../models/index.ts';
+import { withoutAnswer, type CallOutcome } from '../../models/index.ts';
 import { recordOfChoices } from '../plan/choices.ts';
+import { stopReasonOf } from '../protocols/openai.ts';
 import type { Answer, Protocol } from '../protocols/protocol.ts';
 import { withReceipt, type PromptFacts } from './receipt.ts';
 import type { OpenTurn } from '../begin/turn.ts';
@@ -38,7 +39,7 @@ export async function storeEnd(
 function store(
   answer: Answer | null,
   turn: OpenTurn,
-  { outcome: { status }, report, facts }: End,
+  { outcome: { status, response }, report, facts }: End,
 ): Promise<void> {
   const isComplete = status === 'completed';
   const { marks = [], chain, asked } = (answer && turn.fingerprintsOf?.(answer)) ?? {};
@@ -46,8 +47,10 @@ function store(
   const choices = answer?.choices && { ...recordOfChoices(answer.choices), ...asked };
   const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain, choices });
   if (answer === null || messages.length === 0) {
+    // A model that declines gives its reason. Any other response without an answer is a failure.
+    const record = stopReasonOf(response) ? report : withoutAnswer(report);
     // The question may be the cause, and would then spoil all later turns.
-    return turn.open.endWith(report, { takeBack: status === 'stopped' ? null : turn.question });
+    return turn.open.endWith(record, { takeBack: status === 'stopped' ? null : turn.question });
   }
   return turn.open.endWith(report, {
     messages,

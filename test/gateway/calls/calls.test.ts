@@ -50,6 +50,22 @@ test('a refusal is recorded with its code and without its text, and is in no sum
   assert.equal(counted.at(-1)?.status, 'failed');
 });
 
+test('a 200 without an answer is passed on, and recorded as failed', async () => {
+  const ways = [
+    ['chat/completions', 'messages', { other: 1 }],
+    ['chat/completions', 'messages', { choices: [] }],
+    ['responses', 'input', { other: 1 }],
+    ['v1/messages', 'messages', { other: 1 }],
+  ] as const;
+  for (const [i, [path, member, body]] of ways.entries()) {
+    model.next.push((seen) => json(seen, body));
+    const request = { model: 'gpt-4o', [member]: [user('Q')] };
+    const answer = await call(`${url}/v1/contexts/empty${i}/${path}`, 'POST', request);
+    assert.partialDeepStrictEqual(answer, { status: 200, json: body });
+    assert.partialDeepStrictEqual(await records(`empty${i}`), [{ status: 'failed' }]);
+  }
+});
+
 test('a stream that fails after its first words is recorded as failed, and counts', async () => {
   model.next.push((seen) => {
     delta(seen, { content: 'Hel' });
