@@ -3,9 +3,10 @@
  * digest of each. The program's next request shows which one it has taken.
  */
 import { hash } from 'node:crypto';
+import { invalid } from '../../base/validation.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { choicesIn, type Choices } from '../end/receipt.ts';
-import { itemKeysOf } from './history.ts';
+import { choicesIn, receiptOf, type Choices } from '../end/receipt.ts';
+import { itemKeysOf, type Item } from './history.ts';
 import { audioId, bareAudioId, transcriptsOf } from './spoken-answers.ts';
 
 const DIGEST_CHARS = 11;
@@ -40,6 +41,24 @@ export function otherChoice<T extends ItemMessage>(
   const taken = answer.find((message) => isChoiceOf(stored, message));
   const own = digestsOf(stored);
   return taken && digestsOf(taken).some((digest) => own.includes(digest)) ? undefined : taken;
+}
+
+/**
+ * The receipt has no calls of the other choices, so a result of one cannot be stored without its
+ * answer. Throws ApiError invalid_request.
+ */
+export function assertCallsKnown(
+  log: readonly ItemMessage[],
+  { stored, sent }: Record<'stored' | 'sent', readonly Item[]>,
+): void {
+  if (choicesIn(log.findLast(receiptOf)) === undefined) return;
+  if (sent.some(({ isAnswer }) => isAnswer)) return;
+  const known = new Set(stored.map(({ callId }) => callId));
+  if (sent.every(({ callId }) => !callId || known.has(callId))) return;
+  throw invalid(
+    'messages',
+    'The last answer had several choices, and the stored one lacks the call of this tool result. Send the chosen answer before its results.',
+  );
 }
 
 /** A spoken choice has two: it may return as its words or as its id. */

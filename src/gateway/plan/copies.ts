@@ -90,13 +90,21 @@ function withMatches(
 ): Copies {
   if (originals.length === 0) return known;
   const paired = new Set(known.map(({ index }) => index));
-  const byKey = Map.groupBy(keysOf(originals).toReversed(), ({ key }) => key);
+  const sources = [...originals, ...originals.flatMap(otherSpokenChoices)];
+  const byKey = Map.groupBy(keysOf(sources).toReversed(), ({ key }) => key);
   const found = keysOf(added).flatMap(({ key, owner: index }) => {
     const original = paired.has(index) ? undefined : byKey.get(key)?.pop();
-    const seq = originals[original?.owner ?? -1]?.seq;
+    const seq = sources[original?.owner ?? -1]?.seq;
     return seq === undefined ? [] : [{ index, seq }];
   });
   return [...known, ...found].toSorted((a, b) => a.index - b.index);
+}
+
+/** The other choices in an answer's receipt, as a program sends them without the id of their audio. */
+function otherSpokenChoices(answer: StoredMessage): StoredMessage[] {
+  return Object.entries(choicesIn(answer)?.transcripts ?? {})
+    .filter(([id]) => id !== audioId(answer))
+    .map(([, text]) => ({ ...answer, parts: [{ type: 'text', text }] }));
 }
 
 /** Reasoning is no item of a history, so such a message is compared as it is written. */

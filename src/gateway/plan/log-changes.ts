@@ -13,7 +13,7 @@ import { invalid } from '../../base/validation.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
-import { answerBefore, otherChoice } from './choices.ts';
+import { answerBefore, assertCallsKnown, otherChoice } from './choices.ts';
 import { copiesAmong, copyOf } from './copies.ts';
 import * as history from './history.ts';
 import { itemId, namedId } from './item-references.ts';
@@ -190,6 +190,7 @@ function sharedMessages(
 ): Shared | null {
   const stored = history.itemsOf(log.messages);
   const sent = history.itemsOf(messages);
+  assertCallsKnown(log.messages, { stored, sent });
   const choice = takenChoice(log, messages, sent);
   const mayRepeat = request.mayWrite && request.mode !== 'whole' && request.afterSeq === null;
   const repeat = mayRepeat ? overlapOfRepeat(log.messages, messages) : null;

@@ -160,14 +160,40 @@ test('a spoken answer has its words when it is stored again, after an edit or be
 });
 
 test('the erasure of a spoken choice reaches the rewound one, whose receipt has its words', async () => {
-  await ask('contexts/erased', [user('Q')], ['a', 'b'].map(spoken));
-  await ask('contexts/erased', [user('Q'), byId('b'), user('R')], [assistant('End')]);
-  await call(`${url}/v1/contexts/erased/messages/3?erase=true`, 'DELETE');
-  const erasures = erasuresOf(rowsOf(node.storage, groupOf('erased')), 'erased');
-  assert.deepEqual(
-    erasures.map(({ fromSeq }) => fromSeq),
-    [3, 2],
-  );
+  for (const [i, taken] of [byId('b'), spoken('b'), assistant('Words of b')].entries()) {
+    const id = `erased${i}`;
+    await ask(`contexts/${id}`, [user('Q')], ['a', 'b'].map(spoken));
+    await ask(`contexts/${id}`, [user('Q'), taken, user('R')], [assistant('End')]);
+    await call(`${url}/v1/contexts/${id}/messages/3?erase=true`, 'DELETE');
+    const erasures = erasuresOf(rowsOf(node.storage, groupOf(id)), id);
+    assert.deepEqual(
+      erasures.map(({ fromSeq }) => fromSeq),
+      [3, 2],
+      JSON.stringify(taken),
+    );
+  }
+});
+
+test('a result alone is refused if its call is in a choice that the log lacks', async () => {
+  const calling = (id: string) => ({
+    role: 'assistant',
+    tool_calls: [{ id, type: 'function', function: { name: 'look', arguments: `{"v":"${id}"}` } }],
+  });
+  const result = (id: string) => ({ role: 'tool', tool_call_id: id, content: '42' });
+  for (const [id, messages] of [
+    ['a', [result('a')]],
+    ['b', [calling('b'), result('b')]],
+  ] as const) {
+    const base = `contexts/result-${id}`;
+    await ask(base, [user('Q')], ['a', 'b'].map(calling));
+    const body = { model: 'gpt-4o', messages: [result('b')] };
+    const { status, text } = await call(`${url}/v1/${base}/chat/completions`, 'POST', body);
+    assert.equal(status, 400, text);
+    assert.match(text, /Send the chosen answer/);
+    await ask(base, [...messages], [assistant('End')]);
+    assert.partialDeepStrictEqual(last().body['messages'], [user('Q'), calling(id), result(id)]);
+    assert.equal((await stored(`result-${id}`)).length, 4);
+  }
 });
 
 test('a value of the program that has no number or text is passed on', async () => {
