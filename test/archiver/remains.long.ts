@@ -75,6 +75,8 @@ async function openArchive(t: TestContext, program = { prepareArchive, writeBatc
     (await superuser.query(`SELECT FROM ${rows}`)).rows.length > 0;
   const write = async (...slices: Parameters<typeof writeBatch>[1]) => {
     assert.equal((await program.writeBatch(owner, slices)).rejected.size, 0);
+    // The indexer is of this version, and needs its schema.
+    if (program.prepareArchive !== prepareArchive) await prepareArchive(owner, SETUP);
     search.index();
     await until('the words', async () => !(await has('fastpaca_unindexed')));
   };
@@ -102,7 +104,6 @@ describe('statistics of content', () => {
         };
         const archive = await openArchive(t, released);
         const { owner, log } = archive;
-        await prepareArchive(owner, SETUP);
         await owner.query(`
           CREATE VIEW "Own view" WITH (security_barrier) AS SELECT * FROM messages JOIN message_words USING (context_id, seq);
           GRANT SELECT ON "Own view", current_messages TO PUBLIC;
