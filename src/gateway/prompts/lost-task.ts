@@ -10,7 +10,7 @@
 import { withoutGuessedOutputs } from '../../contexts/index.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { hasResults, userMessages } from './cut-request.ts';
+import { hasResults, isCompaction, userMessages } from './cut-request.ts';
 
 /** The least for a message without text. A linked screenshot has few bytes. */
 const FILE_TOKENS = 1000;
@@ -21,7 +21,8 @@ type Messages = readonly ItemMessage[];
 
 /** Whether the request has outputs, and `kept` lacks the newest other message of the user. */
 export function losesTask(request: Messages, kept: Messages): boolean {
-  const task = taskAmongOutputs(request);
+  // The provider's compaction stands for all before it, and every cut keeps it.
+  const task = taskAmongOutputs(request.slice(request.findLastIndex(isCompaction) + 1));
   if (task === undefined) return false;
   const hasTask = ({ role, parts }: ItemMessage) =>
     speakerNamed(role) === 'user' && textsOf(parts).includes(task);
