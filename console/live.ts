@@ -30,8 +30,8 @@ function claim(): void {
 }
 
 /**
- * Repeats `read` as `poll` does, and begins anew when the tab's mode changes. Without `mayStay`,
- * `read` must close its stream once it has caught up. Returns a function that ends it.
+ * Polls `read`, and restarts it when the tab's mode changes. If `mayStay` is false, `read` must close
+ * its stream once it has caught up. Returns a function that stops the polling.
  */
 export function follow(
   read: (signal: AbortSignal, mayStay: boolean) => Promise<number | null>,

@@ -44,11 +44,11 @@ export type ErrorFields = Readonly<Record<string, string | number | boolean | re
 /** Retry-After of a 503 that lasts until an operator acts. The clients of all releases give up at once above 60. */
 export const PERMANENT_SECONDS = 120;
 
-/** Conflicts that the same request meets again. After a stop or an erasure, a retry could even undo it. */
+/** Conflicts that a retry cannot resolve. A retry after a stop or an erasure could even undo that action. */
 const LASTING_CONFLICTS: readonly ErrorCode[] = ['message_exists', 'context_exists', 'context_tombstoned', 'context_purged', 'idempotency_conflict', 'draft_ended', 'archive_off', 'would_lose_quorum'];
 /** The field `limit` of a refusal by `max_usd_per_day`. */
 export const DAILY_LIMIT = 'usd_per_day';
-/** Limits that do not begin anew each minute. */
+/** Limits that do not reset every minute. */
 const LASTING_LIMITS: readonly unknown[] = [DAILY_LIMIT, 'contexts'];
 
 export const ARCHIVE_UNUSABLE = "This node cannot use the archive: it is off, belongs to another cluster, has gone back, or is set up wrongly. A retry does not help. An operator must act; 'fastpaca archive status' names the cause.";

@@ -61,7 +61,7 @@ export function listIn(value: unknown): readonly unknown[] {
 
 /**
  * `String` for a value of unchecked type. `String`, `join` and template literals throw for a client's
- * `{"toString":1}`. All other results are theirs, because stored keys and checksums depend on them.
+ * `{"toString":1}`. Otherwise the result equals that of `String`: stored keys and checksums depend on it.
  */
 export function stringFrom(value: unknown): string {
   if (Array.isArray(value)) return value.map((element) => stringFrom(element ?? '')).join();

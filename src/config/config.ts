@@ -184,7 +184,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     draftsMax: from.integer('FASTPACA_MAX_DRAFTS', 1, 256),
     depthMax: from.integer('FASTPACA_MAX_DEPTH', 8, 512),
     requestTimeoutMs: from.integer('FASTPACA_REQUEST_TIMEOUT_MS', 100, 600_000),
-    /** By default above Google's load balancer (10 minutes), and one that waits 12 for the gateway. The side that closes first loses no request. */
+    /** A load balancer must close first, or it loses requests. Google's waits 10 minutes; one set up for the gateway may wait 12. */
     keepAliveMs: from.integer('FASTPACA_KEEP_ALIVE_MS', 1000, 86_400_000),
     /** Requests per minute and client; null: no limit. */
     rateLimit: from.integer('FASTPACA_RATE_LIMIT', 0, 100_000_000) || null,

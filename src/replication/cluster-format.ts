@@ -1,7 +1,7 @@
 /**
  * Encodes the commands of jobs, which do not wait for the format as requests do
- * (src/cluster/format-gate.ts). No proposer chooses a format by the fields of its command: apply
- * also stores more in a newer one, such as the index by which the feed finds a change.
+ * (src/cluster/format-gate.ts). Every command uses the newest format, even if an older one has
+ * all its fields: only then does apply store the index by which the feed finds a change.
  */
 import { COMMAND_FORMAT, encodeCommand, FACTS_FORMAT, type Command } from '../contexts/index.ts';
 import type { Router } from './router.ts';

@@ -72,7 +72,7 @@ async function resultsOf(database: TestDatabase, client: Client, released?: Arch
       after: null,
       limit: 100,
     });
-    // Without the columns that were added since, and the words, which are folded anew.
+    // Leaves out newer columns, and `words`, which the migration indexes again.
     const rows = [];
     for (const name of RELATIONS) {
       const sql = `SELECT to_jsonb(r) - 'incarnation' - 'is_copy' - 'erased_image' - 'author' - 'words' FROM ${name} r ORDER BY 1`;

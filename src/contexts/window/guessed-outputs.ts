@@ -1,6 +1,6 @@
 /**
  * Guesses an agent's outputs: long messages of the user that begin alike. Command format 8 chooses
- * its tasks by this, and the gateway only whether to cut.
+ * its tasks by this guess. The gateway uses it only to decide whether to cut.
  * Frozen: apply needs it during an upgrade, and reads need it for versions before `taskOrderSince`.
  */
 import { tokensOf } from './shrink-results.ts';

@@ -171,7 +171,7 @@ export class Omissions {
     return contentsOf(unanswered(this.#options.call.body.messages)).map(({ value }) => value);
   }
 
-  /** Those values without a prefill, which a fallback adds to a refused question: it is no further question. */
+  /** The values of the unanswered messages, without a prefill: a fallback adds one to the same question. */
   #question(): string[] {
     const asked = withoutPrefill(unanswered(this.#options.call.body.messages));
     return contentsOf(asked).map(({ value }) => value);

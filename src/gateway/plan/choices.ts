@@ -61,7 +61,7 @@ export function assertCallsKnown(
   );
 }
 
-/** A spoken choice has two: it may return as its words or as its id. */
+/** A spoken choice has two digests, because a program may send back its words or its id. */
 function digestsOf(message: ItemMessage): string[] {
   const words = bareAudioId(message) === undefined ? itemKeysOf([message]) : undefined;
   return [words, audioId(message)]

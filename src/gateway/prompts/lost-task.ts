@@ -12,7 +12,7 @@ import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { hasResults, isCompaction, userMessages } from './cut-request.ts';
 
-/** The least for a message without text. A linked screenshot has few bytes. */
+/** Minimum size of a message without text, because a linked screenshot has few bytes. */
 const FILE_TOKENS = 1000;
 /** Three characters, and the rest of their word. */
 const OPENING = /^.{0,2}(?:\p{L}+|.)/su;
@@ -21,7 +21,7 @@ type Messages = readonly ItemMessage[];
 
 /** Whether the request has outputs, and `kept` lacks the newest other message of the user. */
 export function losesTask(request: Messages, kept: Messages): boolean {
-  // The provider's compaction stands for all before it, and every cut keeps it.
+  // The provider's compaction replaces all earlier messages, and every cut keeps it.
   const task = taskAmongOutputs(request.slice(request.findLastIndex(isCompaction) + 1));
   if (task === undefined) return false;
   const hasTask = ({ role, parts }: ItemMessage) =>

@@ -126,7 +126,7 @@ export class OwnPrompt extends Prompt {
     return { messages, own, freshCount, window, isWindow };
   }
 
-  /** Puts the cut into the request. False if it leaves nothing out, or an agent's task. */
+  /** Puts the cut into the request. False if it drops nothing, or would drop an agent's task. */
   #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
