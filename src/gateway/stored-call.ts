@@ -130,19 +130,19 @@ export class StoredCall {
     const { store } = this.#running.parts;
     const { context } = begun.conversation;
     const question = begun.kind === 'turn' ? begun.question : null;
+    if (!begun.isCreated) return begun.open.cancel(question);
     // An erasure by a filter may have missed a new context.
-    if (begun.isCreated && this.#running.call.idempotencyKey === null) {
+    if (this.#running.call.idempotencyKey === null) {
       await begun.open.cancel(question);
       await persist(() => store.purge(context));
-    } else if (
-      begun.isCreated &&
-      begun.kind === 'turn' &&
-      (await store.keepsPeople().catch(() => false))
-    ) {
-      await begun.open.cancel();
-      // A retry needs the id that its key gives, and may have written there already.
-      await persist(() => store.clear(context, begun.version)).catch(nullOn('conflict'));
-    } else await begun.open.cancel(question);
+      return;
+    }
+    // A retry needs the id that its key gives, so the context is cleared and not purged.
+    const mayClear = begun.kind === 'turn' && (await store.keepsPeople().catch(() => false));
+    if (!mayClear) return begun.open.cancel(question);
+    await begun.open.cancel();
+    // A conflict means that the retry has written there already.
+    await persist(() => store.clear(context, begun.version)).catch(nullOn('conflict'));
   }
 
   async #preparePrompt(turn: AttemptedTurn): Promise<void> {

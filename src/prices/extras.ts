@@ -3,7 +3,7 @@
  * hosted tool or a service tier. A report stores each extra among its units. The call has a price
  * only if every extra has a rate.
  */
-import { isObject, stringFrom, type JsonObject } from '../base/json.ts';
+import { asObject, isObject, listIn, stringFrom, type JsonObject } from '../base/json.ts';
 import { MODES, PAID_COUNTS, snakeCase, TOKEN_COUNT, TOOL_COUNT } from '../messages/usage-names.ts';
 import type { Units } from './read-usage.ts';
 
@@ -115,7 +115,7 @@ export function usageOfResponse(response: JsonObject): JsonObject | null {
   if (!isObject(usage)) return null;
   const items = objectsIn(output);
   const count = (type: string): number => items.filter((item) => item['type'] === type).length;
-  const searches = isObject(told) && isObject(told['web_search']) ? told['web_search'] : {};
+  const searches = asObject(asObject(told)['web_search']);
   // Not every item is charged, and the preview tool has other prices than the table's.
   const isPreview = objectsIn(tools).some(({ type }) =>
     stringFrom(type).startsWith('web_search_preview'),
@@ -131,10 +131,10 @@ export function usageOfResponse(response: JsonObject): JsonObject | null {
 }
 
 function isUnlistedItem({ type, environment }: JsonObject): boolean {
-  const isInContainer = isObject(environment) && environment['type'] === 'container_reference';
+  const isInContainer = asObject(environment)['type'] === 'container_reference';
   return isInContainer || UNLISTED_ITEMS.includes(type);
 }
 
 function objectsIn(list: unknown): JsonObject[] {
-  return Array.isArray(list) ? list.filter(isObject) : [];
+  return listIn(list).filter(isObject);
 }
