@@ -49,3 +49,10 @@ test('an agent with tools keeps its task beside screenshots, but long questions 
   assert.ok(losesTask([...messagesOf('Qtask c1 r1'), ...screenshot], screenshot));
   assert.ok(!losesTask(messagesOf('Qtask c1 r1 O1 A2 O2'), messagesOf('O2')));
 });
+
+test("a task before the provider's compaction vetoes no cut", () => {
+  const compaction = { role: 'assistant', parts: [{ type: 'compaction', content: 'Count.' }] };
+  const [task, outputs] = [messagesOf('Qtask'), messagesOf('O1 A2 O2 A3 O3')];
+  assert.ok(losesTask([...task, ...outputs], outputs.slice(2)));
+  assert.ok(!losesTask([...task, compaction, ...outputs], [compaction, ...outputs.slice(2)]));
+});
