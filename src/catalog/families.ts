@@ -36,10 +36,11 @@ export async function eraseFamily(member: string, parts: FamilyParts): Promise<F
     return spared.has(id);
   };
   const filter = { prefix: storedId(tenant, ''), terms: [storedId(tenant, termOf(root))] };
-  const others = await tenants.erase(tenant, filter, spares);
+  const isInterim = !named.complete || first?.complete === false;
+  const others = await tenants.erase(tenant, filter, { spares, isInterim });
   if (others.contexts > spared.size) return 'purging';
   if (others.contexts > 0 || !isRootCovered) return 'uncovered';
-  return named.complete && first?.complete !== false && others.complete ? 'complete' : 'purging';
+  return !isInterim && others.complete ? 'complete' : 'purging';
 }
 
 function termOf(root: string): string {

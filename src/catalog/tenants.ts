@@ -4,6 +4,7 @@ import {
   decodeErasures,
   decodeListedHeader,
   DEFERRED_TABLES,
+  filterHashes,
   isIdleBefore,
   mayHaveHadTerms,
   personAmong,
@@ -56,7 +57,7 @@ interface TenantsOptions {
       id: string,
       erasure: { person: string; updatedBefore: number | null; deadline: number },
     ): Promise<Erased>;
-    fence(tenant: string, person: string): Promise<void>;
+    fence(hashes: readonly number[]): Promise<void>;
   };
   readonly timeoutMs: number;
 }
@@ -71,6 +72,12 @@ interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
 
 /** Whether to leave a context that matches. It still counts as not purged. */
 type Spares = (id: string) => boolean;
+
+interface ErasureOptions {
+  readonly spares?: Spares;
+  /** The caller waits for more than these contexts, and will call again. No fence is set yet. */
+  readonly isInterim?: boolean;
+}
 
 interface CensusQuery {
   /** '': the contexts without a tenant, which need a filter. */
@@ -130,7 +137,11 @@ export class Tenants {
   }
 
   /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
-  async erase(tenant: string, filter?: Filter, spares?: Spares): Promise<ErasureProgress> {
+  async erase(
+    tenant: string,
+    filter?: Filter,
+    { spares, isInterim = false }: ErasureOptions = {},
+  ): Promise<ErasureProgress> {
     const query = { tenant, filter, isForErasure: true };
     const first = await this.#eraseFound(query, spares);
     const { purged, redacted } = first;
@@ -143,11 +154,12 @@ export class Tenants {
       throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
     }
     const isClean = (): boolean => census.count === 0 && !census.isPurging && !isUnchecked;
-    const person = personAmong(filter?.terms ?? []);
     // An erasure by age spares what is being written.
-    if (person !== null && isClean()) {
-      if (filter?.updatedBefore === undefined) await this.#options.people.fence(tenant, person);
-      census = await this.#census({ ...query, withUnattributed: true });
+    const needsFence = filter?.updatedBefore === undefined && !isInterim;
+    const withUnattributed = personAmong(filter?.terms ?? []) !== null;
+    if (isClean() && (needsFence || withUnattributed)) {
+      if (needsFence) await this.#options.people.fence(fenceHashes(tenant, filter));
+      census = await this.#census({ ...query, withUnattributed });
     }
     const hasUnattributed = census.hasUnattributed === true;
     return { complete: isClean(), contexts: census.count, purged, redacted, hasUnattributed };
@@ -264,6 +276,13 @@ export class Tenants {
     }
     return false;
   }
+}
+
+/** The fence of a person refuses all her writes, whatever else the filter says. */
+function fenceHashes(tenant: string, filter: Filter | undefined): number[] {
+  const { prefix = storedId(tenant, ''), terms = [] } = filter ?? {};
+  const person = personAmong(terms);
+  return person === null ? filterHashes(prefix, terms) : [personHash(tenant, person)];
 }
 
 /** The first matching contexts of a group, with tombstoned ones and unfinished forks. */

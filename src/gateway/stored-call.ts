@@ -7,7 +7,7 @@
  */
 import type { OutgoingHttpHeaders } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
-import { ApiError, nullOn } from '../base/errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { reasonOf } from '../base/job.ts';
 import { within } from '../base/pause.ts';
 import { plainId, type Usage } from '../contexts/index.ts';
@@ -125,24 +125,16 @@ export class StoredCall {
     return { kind: 'unstored' };
   }
 
-  /** A command that was on its way has begun the call after all. */
+  /**
+   * A command that was on its way has begun the call after all. An erasure does not depend on this:
+   * it finds that command's context, or its fence refuses the command (records/people/fences.ts).
+   */
   async #undo(begun: OpenTurn | OpenAside): Promise<void> {
-    const { store } = this.#running.parts;
-    const { context } = begun.conversation;
-    const question = begun.kind === 'turn' ? begun.question : null;
-    if (!begun.isCreated) return begun.open.cancel(question);
-    // An erasure by a filter may have missed a new context.
-    if (this.#running.call.idempotencyKey === null) {
-      await begun.open.cancel(question);
-      await persist(() => store.purge(context));
-      return;
-    }
-    // A retry needs the id that its key gives, so the context is cleared and not purged.
-    const mayClear = begun.kind === 'turn' && (await store.keepsPeople().catch(() => false));
-    if (!mayClear) return begun.open.cancel(question);
-    await begun.open.cancel();
-    // A conflict means that the retry has written there already.
-    await persist(() => store.clear(context, begun.version)).catch(nullOn('conflict'));
+    const { parts, call } = this.#running;
+    await begun.open.cancel(begun.kind === 'turn' ? begun.question : null);
+    // No empty chat stays, unless a retry needs the id that its key gives.
+    if (begun.isCreated && call.idempotencyKey === null)
+      await persist(() => parts.store.purge(begun.conversation.context));
   }
 
   async #preparePrompt(turn: AttemptedTurn): Promise<void> {

@@ -94,8 +94,8 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
       return new ApiError('idempotency_conflict', 'This context was emptied or restored since the first attempt of this write, which may have been erased with it. Nothing was applied. Make a new write if the messages should be stored again.');
     case 'call_erased':
       return new ApiError('draft_ended', 'Messages of this conversation were erased since this call or its first attempt arrived. Nothing was applied. Make a new call, with a new Idempotency-Key if it has one.', { reason: 'erased' });
-    case 'person_erased':
-      return new ApiError('conflict', 'This write began before its user was erased. Nothing was applied. Make a new write only if the user has come back.', { reason: 'erased' });
+    case 'write_fenced':
+      return new ApiError('conflict', 'This write began before an erasure that covers its user or its context. Nothing was applied. Make a new write only if its content should be stored after all.', { reason: 'erased' });
     case 'model_mismatch':
       return new ApiError('raft_unavailable', 'The model of this context changed repeatedly while the tokens were counted. Nothing was applied. Retry.', { outcome: 'not_applied' });
     case 'invalid_command':

@@ -50,7 +50,7 @@ export function screen(stored: Rows, data: Uint8Array): Reply | null {
   const late =
     origin !== undefined && origin.beganAt < newestFence(stored) ? decodeCommand(plain) : null;
   if (late !== null && isFenced(stored, late, { round: 1 }))
-    return { ok: false, code: 'person_erased' };
+    return { ok: false, code: 'write_fenced' };
   // A copy or a restore has another context's content, whose erasure does not clean this group.
   const isCopy = type === 'copy' || type === 'restore';
   if (!isCopy && !WITH_CONTENT.has(type)) return null;

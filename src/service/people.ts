@@ -1,8 +1,8 @@
-/** The erasure of a person in one context, and the fence that ends it. catalog/tenants.ts finds the contexts. */
+/** The erasure of a person in one context, and the fence that ends an erasure of many. catalog/tenants.ts finds the contexts. */
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
-import { ERASED_AT_ONCE, personHash } from '../contexts/index.ts';
+import { ERASED_AT_ONCE } from '../contexts/index.ts';
 import type { AuthoredCursor, Command, Reply, Share } from '../contexts/index.ts';
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
@@ -34,6 +34,7 @@ interface PeopleOptions {
   readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   /** Also while disks are low. */
   readonly propose: (command: Command) => Promise<Reply>;
+  readonly keepsPeople: () => Promise<boolean>;
 }
 
 export class People {
@@ -89,12 +90,13 @@ export class People {
     return 'left';
   }
 
-  /** Afterwards every write of hers that began earlier is in the index, or is refused (fences.ts). Throws ApiError. */
-  async fence(tenant: string, name: string): Promise<void> {
-    const person = personHash(tenant, name);
+  /** Afterwards every earlier write with these hashes is in the index, or is refused (fences.ts). Throws ApiError. */
+  async fence(hashes: readonly number[]): Promise<void> {
+    // Nodes of the previous release know no fences, and its commands have no origin.
+    if (!(await this.#options.keepsPeople())) return;
     const inGroup = async (group: number): Promise<void> => {
       for (const isFinal of [false, true]) {
-        const command = { type: 'fence', context: '', person, isFinal } as const;
+        const command = { type: 'fence', context: '', hashes, isFinal } as const;
         const encoded = encodeForCluster(this.#options.router, command);
         accepted(
           '',

@@ -109,7 +109,7 @@ class Store extends MemoryRows {
   }
 
   fence(person: string, isFinal: boolean): void {
-    this.run({ type: 'fence', context: '', person: personHash('', person), isFinal }, ++this.now);
+    this.run({ type: 'fence', context: '', hashes: [personHash('', person)], isFinal }, ++this.now);
   }
 }
 
@@ -364,11 +364,11 @@ test('a write that began before the erasure of its person is refused', () => {
   const screened = (person: string) =>
     screen(store, encodeCommand({ ...create({}), origin: { person, beganAt: START } }, 9));
   store.fence('ada', false);
-  assert.deepEqual(screened('ada'), { ok: false, code: 'person_erased' });
+  assert.deepEqual(screened('ada'), { ok: false, code: 'write_fenced' });
   assert.equal(screened('bob'), null);
   store.fence('ada', true);
-  assert.equal(store.send('ada', create({}), START), 'person_erased');
-  assert.equal(store.send('', create({ user_id: 'ada' }), START), 'person_erased');
+  assert.equal(store.send('ada', create({}), START), 'write_fenced');
+  assert.equal(store.send('', create({ user_id: 'ada' }), START), 'write_fenced');
   assert.equal(store.send('bob', create({}), START), 'ok');
   assert.equal(store.say('ada').shares(), 'part part none');
 });

@@ -15,7 +15,7 @@ for (const tenant of ['', 'acme']) {
     const purged: string[] = [];
     const tenants = new Tenants({
       ...ALONE,
-      people: { erase: (id) => assert.fail(id), fence: () => assert.fail('a fence') },
+      people: { erase: (id) => assert.fail(id), fence: async () => undefined },
       rows,
       purgeIdle: async (context, updatedBefore) => {
         if (context === own('busy')) rows.create(context, { user: 'u', isBack: true });
@@ -140,7 +140,7 @@ test('an index entry that an earlier release left behind matches nothing', async
   for (const table of ['header', 'config']) rows.state.stored.delete(`${table}|reused|`);
   const tenants = new Tenants({
     ...ALONE,
-    people: { erase: (id) => assert.fail(id), fence: () => assert.fail('a fence') },
+    people: { erase: (id) => assert.fail(id), fence: async () => undefined },
     rows,
     purgeIdle: (id) => assert.fail(id),
     purge: (id) => assert.fail(id),

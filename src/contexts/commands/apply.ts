@@ -52,7 +52,7 @@ const CONTEXT_UNITS_MAX = 256;
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   if (isArchiveCommand(command)) return applyArchiving(stored, validStamp(stampMs), command);
   if (command.type === 'fence') return setFence(stored, validStamp(stampMs), command);
-  if (isFenced(stored, command, { round: 2 })) return refuse('person_erased');
+  if (isFenced(stored, command, { round: 2 })) return refuse('write_fenced');
   const outcome = applyToContext(stored, stampMs, command, format);
   return withPeople(stored, { command, outcome, stampMs: validStamp(stampMs) });
 }

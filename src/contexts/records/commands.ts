@@ -293,8 +293,8 @@ const COMMANDS = {
   purge_owned: record({ person: STRING, updatedBefore: nullable(UINT) }),
   /** Erases some of her messages. `isLast`: she has no others up to `readVersion`. */
   erase_author: record({ person: STRING, seqs: list(UINT), readVersion: UINT, isLast: BOOL }),
-  /** See people/fences.ts. It is about a whole group, and has the context ''. `person`: a hash. */
-  fence: record({ person: UINT, isFinal: BOOL }),
+  /** See people/fences.ts. It is about a whole group, and has the context ''. */
+  fence: record({ hashes: list(UINT), isFinal: BOOL }),
   /** A request of the origin's person had all messages up to `lastSeq` as its history. */
   repeat_history: record({ lastSeq: UINT }),
 } as const;

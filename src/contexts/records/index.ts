@@ -41,7 +41,7 @@ export {
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
 export { shareOf, type Share } from './people/authors.ts';
-export { isFenced, newestFence, personHash } from './people/fences.ts';
+export { filterHashes, isFenced, newestFence, personHash } from './people/fences.ts';
 export {
   APP_FIELD,
   isShared,

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { ApiError } from '../../../src/base/errors.ts';
 import { newDirectory } from '../../storage/stores.ts';
 import { call, until } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
@@ -49,15 +48,14 @@ async function askWithLateWrite(t: TestContext, app: string, headers = {}, steps
   return applied.promise;
 }
 
-test('its new context is purged, because an erasure may have missed it', async (t) => {
+test('its new context is purged', async (t) => {
   const id = await askWithLateWrite(t, 'plain');
   await until('it is purged', async () => (await get(id))['error'] === 'context_not_found');
 });
 
-test('with a key it is erased, and a retry is stored in its place', async (t) => {
+test('with a key it is taken back, and a retry is stored in its place', async (t) => {
   const id = await askWithLateWrite(t, 'keyed', KEY);
-  await until('it is erased', async () => (await get(id))['erasing'] === true);
-  assert.deepEqual(await stored(id), []);
+  await until('it is taken back', async () => (await stored(id)).length === 0);
   await until('a retry is stored', async () => {
     await ask('keyed', [user('Q1')], telling('A2'), KEY);
     return (await stored(id)).length === 2;
@@ -65,30 +63,30 @@ test('with a key it is erased, and a retry is stored in its place', async (t) =>
   assert.deepEqual(await stored(id), ['Q1', telling('A2')]);
 });
 
-test('a retry that was faster than that erasure stays', async (t) => {
-  const clear = t.mock.method(store, 'clear');
+test('a retry that was faster than the taking back stays', async (t) => {
+  const end = t.mock.method(await store.atomicCalls(), 'end');
   const after = () =>
     until('a retry is stored', async () => {
       await ask('faster', [user('Q1')], telling('A2'), KEY);
       return (await contextsOf('faster'))[0]?.texts.length === 2;
     });
   const id = await askWithLateWrite(t, 'faster', KEY, { after });
-  await until('the erasure is proposed', () => clear.mock.callCount() > 0);
-  await assert.rejects(clear.mock.calls[0]?.result ?? assert.fail(), { code: 'conflict' });
+  const takingBack = () => end.mock.calls.find(({ arguments: [ending] }) => ending.takeBack);
+  await until('the late call ends', () => takingBack() !== undefined);
+  await takingBack()?.result;
   assert.deepEqual(await stored(id), ['Q1', telling('A2')]);
 });
 
-test('with a key it is taken back while the format of the cluster is unknown', async (t) => {
-  const unknown = () => Promise.reject(new ApiError('raft_unavailable', ''));
-  const after = async () => t.mock.method(store, 'keepsPeople', unknown);
-  const id = await askWithLateWrite(t, 'upgrading', KEY, { after });
-  await until('it is taken back', async () => (await stored(id)).length === 0);
-});
-
-test('it is refused if its user has been erased', async (t) => {
-  const erase = () => call(`${url}/v1/contexts?purge=true&user=ada`, 'DELETE');
-  const before = () => until('she is erased', async () => (await erase()).status === 204);
-  const late = askWithLateWrite(t, 'named', { ...KEY, 'fastpaca-user': 'ada' }, { before });
-  await assert.rejects(late, { code: 'conflict' });
-  assert.deepEqual(await contextsOf('named'), []);
-});
+// The command itself is refused, so a crash of its node leaves nothing to undo.
+for (const [app, filter, headers] of [
+  ['named', 'user=ada', { ...KEY, 'fastpaca-user': 'ada' }],
+  ['labelled', 'metadata.app=labelled', KEY],
+  ['prefixed', 'prefix=prefixed-', {}],
+] as const) {
+  test(`it is refused after an erasure by ${filter}`, async (t) => {
+    const erase = () => call(`${url}/v1/contexts?purge=true&${filter}`, 'DELETE');
+    const before = () => until('it is complete', async () => (await erase()).status === 204);
+    await assert.rejects(askWithLateWrite(t, app, headers, { before }), { code: 'conflict' });
+    assert.deepEqual(await contextsOf(app), []);
+  });
+}

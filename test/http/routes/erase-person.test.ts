@@ -1,7 +1,7 @@
-/** The end of a person's erasure: its fence, its last census and its warning. The store runs no jobs. */
+/** The end of an erasure: its fence, its last census and a person's warning. The store runs no jobs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { play, startApi } from '../tables.ts';
+import { HI, play, startApi } from '../tables.ts';
 
 const { app, node } = await startApi();
 const { store } = node;
@@ -11,16 +11,50 @@ async function erase(query: string): Promise<{ status: number; isWarned: boolean
   return { status: answer.statusCode, isWarned: 'fastpaca-warning' in answer.headers };
 }
 
-test('a write that lands just before the fence keeps the erasure from completing', async (t) => {
-  const fence = store.people.fence.bind(store.people);
-  const late = t.mock.method(store.people, 'fence', async (tenant: string, person: string) => {
-    await play(app, '', 'PUT /contexts/late {metadata: {user_id: "ada"}} => 201');
-    await fence(tenant, person);
+for (const [query, id, metadata] of [
+  ['user=ada', 'late', '{user_id: ada}'],
+  ['metadata.team=red', 'red', '{team: red}'],
+  ['prefix=p-', 'p-1', '{}'],
+] as const) {
+  test(`a write that lands just before the fence keeps an erasure by ${query} from completing`, async (t) => {
+    const fence = store.people.fence.bind(store.people);
+    const late = t.mock.method(store.people, 'fence', async (hashes: readonly number[]) => {
+      await play(app, id, `PUT ~ {metadata: ${metadata}} => 201`);
+      await fence(hashes);
+    });
+    assert.equal((await erase(query)).status, 202);
+    late.mock.restore();
+    await erase(query);
+    await play(app, id, 'GET ~ => 404');
   });
-  assert.equal((await erase('user=ada')).status, 202);
-  late.mock.restore();
-  await erase('user=ada');
-  await play(app, '', 'GET /contexts/late => 404');
+}
+
+test('a write that began before an erasure by a filter creates no context that matches', async () => {
+  const late = '| fastpaca-retry-age: 5000';
+  await play(
+    app,
+    '',
+    `PUT /contexts/source {metadata: {team: blue, year: 1}} => 201
+    PUT /contexts/a-old {} => 201
+    DELETE /contexts?purge=true&prefix=a-&metadata.team=blue&metadata.year=1 => 204
+    wait 1000
+    PUT /contexts/a-1 {metadata: {team: blue, year: 1}} ${late} => 409 reason: erased
+    POST /contexts/a-1/messages {message: ${HI}, create: {metadata: {team: blue, year: 1}}} ${late} => 409
+    POST /contexts/source/fork {id: a-1} ${late} => 409
+    GET /contexts/a-1 => 404
+    PUT /contexts/b-1 {metadata: {team: blue, year: 1}} ${late} => 201
+    PUT /contexts/a-2 {metadata: {team: blue, year: 2}} ${late} => 201
+    POST /contexts/a-old/messages {message: ${HI}, create: {metadata: {team: blue, year: 1}}} ${late} => 2xx
+    PUT /contexts/a-1 {metadata: {team: blue, year: 1}} => 201`,
+  );
+});
+
+test('an erasure sets no fence by age, or during an upgrade', async (t) => {
+  const propose = t.mock.method(node.router, 'propose');
+  assert.equal((await erase('prefix=none-&updated_before=2020-01-05')).status, 204);
+  t.mock.method(store, 'keepsPeople', async () => false);
+  assert.equal((await erase('prefix=none-')).status, 204);
+  assert.equal(propose.mock.callCount(), 0);
 });
 
 test('an erasure warns only if it covers a context that is older than authors', async () => {

@@ -1,4 +1,5 @@
 /** The erasure of a family, and `keep_id` with `if_version`, over a real store without its jobs. */
+import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { groupOf } from '../../../src/base/context-id.ts';
 import { COMMAND_FORMAT, encodeCommand, storedId } from '../../../src/contexts/index.ts';
@@ -48,6 +49,25 @@ test('any member erases its family, and answers 202 until the last one is gone',
     await complete(lastId);
     await as({}, erase(namedId, '204'));
   }
+});
+
+test('the last call for a family sets its fence, which refuses a late member', async (t) => {
+  const fence = t.mock.method(node.store.people, 'fence');
+  await as({}, `PUT /contexts/fenced {} => 201\n${erase('fenced', '202')}`);
+  assert.equal(fence.mock.callCount(), 0);
+  await complete('fenced');
+  await as(
+    {},
+    `${erase('fenced', '204')}
+    PUT /contexts/fenced-1 {metadata: {root_context: fenced}} | fastpaca-retry-age: 5000 => 409`,
+  );
+});
+
+test("the erasure of a tenant refuses its late contexts, and no other tenant's", async () => {
+  const late = 'PUT /contexts/new {} | fastpaca-retry-age: 5000';
+  await as({ tenant: 'gone', scope: 'admin' }, 'DELETE /tenants/gone => 204');
+  await as({ tenant: 'gone' }, `${late} => 409`);
+  for (const caller of [{}, { tenant: 'gone2' }]) await as(caller, `${late} => 201`);
 });
 
 test('a member that was purged alone still leads to its family, whose root may be gone', async () => {

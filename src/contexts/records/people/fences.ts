@@ -1,7 +1,8 @@
 /**
- * Keeps a write that began before the erasure of its person from outliving it. Such a write may
- * create a context in any group, so the erasure leaves a fence in each: a hash of the person, and
- * the time. The erasure sets it in two rounds, and then looks for her contexts once more:
+ * Keeps a write that began before an erasure by person, metadata or prefix from outliving it. Such a
+ * write may create a context in any group, so the erasure leaves a fence in each: the time, and a
+ * hash of the person or of each part of the filter. A fence refuses the earlier writes that have all
+ * its hashes. The erasure sets it in two rounds, and then looks for contexts once more:
  *
  *   after round 1   the leader keeps late writes out of the log (src/replication/screen.ts). Those
  *                   that it had let in before are applied, so the last look finds and erases them.
@@ -10,18 +11,18 @@
 import { BOOL, list, record, row, UINT } from '../../../base/codec.ts';
 import type { Command, CommandOf } from '../commands.ts';
 import { decodeMessageRow } from '../message.ts';
-import { hashOf } from '../metadata-index.ts';
-import { answer, type Outcome } from '../outcome.ts';
-import { namesIn } from './ownership.ts';
+import { hashOf, storedTerms } from '../metadata-index.ts';
+import { answer, refuse, type Outcome } from '../outcome.ts';
+import { namesIn, type Labels } from './ownership.ts';
 import type { Rows } from '../tables.ts';
-import { storedId, tenantOf } from '../tenants.ts';
+import { plainId, storedId, tenantOf } from '../tenants.ts';
 
 /** Outlasts the retries of clients, and the pause of a frozen node. */
 const KEPT_MS = 86_400_000;
 /** Rows of a group, so that a day of many erasures leaves each small. */
 const BUCKETS = 256;
 
-const FENCES = row(list(record({ person: UINT, atMs: UINT, isFinal: BOOL })));
+const FENCES = row(list(record({ hashes: list(UINT), atMs: UINT, isFinal: BOOL })));
 /** Time of the group's newest fence. Nearly all writes began later, and read nothing else. */
 const NEWEST = row(UINT);
 
@@ -31,16 +32,36 @@ export function personHash(tenant: string, person: string): number {
   return hashOf(storedId(tenant, person));
 }
 
+/** `prefix` and `terms` are in their stored forms. */
+export function filterHashes(prefix: string, terms: Iterable<string>): number[] {
+  return [prefixHash(prefix), ...Array.from(terms, termHash)];
+}
+
+/** The control characters keep a prefix or a term apart from a person of that name. */
+function prefixHash(prefix: string): number {
+  return hashOf(`\x01${prefix}`);
+}
+
+function termHash(term: string): number {
+  return hashOf(`\x02${term}`);
+}
+
 export function setFence(rows: Source, stampMs: number, command: CommandOf<'fence'>): Outcome {
-  const { person, isFinal } = command;
-  const kept = fencesBeside(rows, person).filter(({ atMs }) => atMs > stampMs - KEPT_MS);
-  const others = kept.filter((fence) => fence.person !== person || fence.isFinal !== isFinal);
-  const fences = FENCES.encode([...others, { person, atMs: stampMs, isFinal }]);
+  const { hashes, isFinal } = command;
+  // A write reads the buckets of all its hashes, so any will do. Many filters may share one hash.
+  const buckets = hashes.map(bucketOf).map((key) => ({ key, fences: fencesIn(rows, key) }));
+  const [smallest] = buckets.toSorted((a, b) => a.fences.length - b.fences.length);
+  if (smallest === undefined) return refuse('invalid_command');
+  const kept = smallest.fences.filter(({ atMs }) => atMs > stampMs - KEPT_MS);
+  const others = kept.filter(
+    (fence) => fence.hashes.join() !== hashes.join() || fence.isFinal !== isFinal,
+  );
+  const fences = FENCES.encode([...others, { hashes, atMs: stampMs, isFinal }]);
   const newest = NEWEST.encode(Math.max(stampMs, newestFence(rows)));
   return {
     ...answer({ ok: true, type: 'fence' }),
     writes: [
-      { table: 'fence', context: '', key: bucketOf(person), value: fences },
+      { table: 'fence', context: '', key: smallest.key, value: fences },
       { table: 'fence', context: '', key: '', value: newest },
     ],
   };
@@ -50,23 +71,55 @@ export function newestFence(rows: Source): number {
   return NEWEST.decode(rows.get('fence', '', '')) ?? 0;
 }
 
-/** Whether the command names a person who was erased since it began. */
-export function isFenced(rows: Source, command: Command, { round }: { round: 1 | 2 }): boolean {
-  const { origin, context } = command;
+/** Whether the command names a person, or creates a context, that an erasure has covered since it began. */
+export function isFenced(rows: Rows, command: Command, { round }: { round: 1 | 2 }): boolean {
+  const { origin } = command;
   if (origin === undefined || origin.beganAt >= newestFence(rows)) return false;
-  return peopleIn(command).some((name) => {
-    const person = personHash(tenantOf(context), name);
-    const own = fencesBeside(rows, person).filter((fence) => fence.person === person);
-    return own.some(({ atMs, isFinal }) => atMs > origin.beganAt && (isFinal || round === 1));
-  });
+  const own = hashesOf(rows, command);
+  const fences = [...new Set(own.map(bucketOf))].flatMap((key) => fencesIn(rows, key));
+  return fences
+    .filter(({ atMs, isFinal }) => atMs > origin.beganAt && (isFinal || round === 1))
+    .some(({ hashes }) => hashes.every((hash) => own.includes(hash)));
 }
 
-function bucketOf(person: number): string {
-  return String(person % BUCKETS);
+function bucketOf(hash: number): string {
+  return String(hash % BUCKETS);
 }
 
-function fencesBeside(rows: Source, person: number) {
-  return FENCES.decode(rows.get('fence', '', bucketOf(person))) ?? [];
+function fencesIn(rows: Source, bucket: string) {
+  return FENCES.decode(rows.get('fence', '', bucket)) ?? [];
+}
+
+function hashesOf(rows: Rows, command: Command): number[] {
+  const { context } = command;
+  const tenant = tenantOf(context);
+  const people = peopleIn(command).map((person) => personHash(tenant, person));
+  const settings = creationIn(command);
+  // An erasure by a filter finds a context that exists, and its purge refuses late writes.
+  if (settings === null || rows.header(context) !== undefined) return people;
+  const terms = storedTerms(tenant, { metadataText: new Uint8Array(), ...settings });
+  const id = plainId(context);
+  const prefixes = Array.from({ length: id.length + 1 }, (_, end) => id.slice(0, end));
+  return [
+    ...people,
+    ...prefixes.map((prefix) => prefixHash(storedId(tenant, prefix))),
+    ...Array.from(terms, termHash),
+  ];
+}
+
+/** The settings with which the command creates its context if there is none; else null. */
+function creationIn(command: Command): Partial<Labels> | null {
+  switch (command.type) {
+    case 'put':
+      return command.mustExist ? null : command.settings;
+    case 'append':
+    case 'call_begin':
+      return command.create;
+    case 'copy':
+      return command.plan?.config ?? null;
+    default:
+      return null;
+  }
 }
 
 function peopleIn(command: Command): string[] {
