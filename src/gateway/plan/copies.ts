@@ -47,20 +47,7 @@ export function copiesAmong(
   const made = added.flatMap(({ seq }, index) => (seq === undefined ? [] : [{ index, seq }]));
   const copied = new Set(made.map(({ seq }) => seq));
   const others = removed.filter(({ seq }) => !copied.has(seq));
-  return withMatches([...made, ...spokenChoices(others, added)], { originals: others, added });
-}
-
-/** The receipt of an answer has the words of all its spoken choices, so it is the original of each. */
-function spokenChoices(removed: readonly StoredMessage[], added: readonly NewMessage[]): Copies {
-  const seqs = new Map(
-    removed.flatMap((message) =>
-      Object.keys(choicesIn(message)?.transcripts ?? {}).map((id) => [id, message.seq] as const),
-    ),
-  );
-  return added.flatMap((message, index) => {
-    const seq = seqs.get(audioId(message) ?? '');
-    return seq === undefined ? [] : [{ index, seq }];
-  });
+  return withMatches(made, { originals: others, added });
 }
 
 interface Earlier {
@@ -100,7 +87,7 @@ function withMatches(
   return [...known, ...found].toSorted((a, b) => a.index - b.index);
 }
 
-/** The other choices in an answer's receipt, as a program sends them without the id of their audio. */
+/** The receipt of an answer has the words of all its spoken choices, so it is the original of each. */
 function otherSpokenChoices(answer: StoredMessage): StoredMessage[] {
   return Object.entries(choicesIn(answer)?.transcripts ?? {})
     .filter(([id]) => id !== audioId(answer))
