@@ -136,6 +136,22 @@ test('a column changes the price as a member of a usage does', async () => {
   }
 });
 
+test('cached tokens are billed as such if only the details of the input name them', () => {
+  for (const row of [
+    { prompt_tokens: '1000', prompt_tokens_details: '{"cached_tokens":900}' },
+    { input_tokens: 1000, input_token_details: { cache_read: 900 } },
+    { metrics: { prompt_tokens: 1000, prompt_tokens_details: { cached_tokens: 900 } } },
+  ]) {
+    const usage = { input_tokens: 1000, cache_read_tokens: 900 };
+    assert.partialDeepStrictEqual(usageIn(row), { usage }, JSON.stringify(row));
+  }
+});
+
+test('a schema_version that is no text does not stop an import', async () => {
+  const { chats } = await read([{ schema_version: { toString: 1 }, messages: [question] }]);
+  assert.deepEqual(chats, ['q']);
+});
+
 test('reasoning is billed once, and has no note', async () => {
   const cases: [columns: object, output: number][] = [
     [{ reasoning_tokens: 50 }, 100],

@@ -1,5 +1,5 @@
 /** Trajectories in the Agent Trajectory Interchange Format, which are mapped rows with a fixed map. */
-import { listIn, objectIn } from './fields.ts';
+import { isText, listIn, objectIn } from './fields.ts';
 import type { FieldMap, Format } from './format.ts';
 import { MappedRows } from './mapped.ts';
 
@@ -13,7 +13,7 @@ const MAP: FieldMap = {
 export const ATIF: Format = {
   name: 'ATIF',
   recognises: ({ schema_version: version, steps }) =>
-    String(version).startsWith('ATIF') && Array.isArray(steps),
+    isText(version) && version.startsWith('ATIF') && Array.isArray(steps),
   read(record, reading) {
     const role = new Map([['agent', 'assistant'], ...(reading.options.role ?? [])]);
     const { model_name: model } = objectIn(record['agent']);

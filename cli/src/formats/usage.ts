@@ -45,6 +45,8 @@ const COUNTS = new Set([
 const SERVER_COUNT = /^((in|out)put(audio|image)|cachewrite(5m|1h))tokens$/;
 /** Plain names of counts, as opposed to the limits of a request. */
 const COUNT_NAME = /^(?!.*(max|budget|limit)).*(tokens|tokencount|evalcount)/;
+/** Plain names of the objects that break a count down. */
+const DETAILS = /tokens?details$/;
 /** Such as `metadata.usage.inputTokens`. */
 const DEPTH_MAX = 3;
 
@@ -103,7 +105,9 @@ function hasTokens(key: string, given: unknown, depth: number): boolean {
 
 /** Counts among the other fields of a row, where a bare `input` or `total` means something else. */
 function columnsIn(row: Json): Json {
-  const columns = filtered(row, (_, key) => COUNT_NAME.test(plainName(key)));
+  const columns = filtered(row, (_, key) =>
+    [COUNT_NAME, DETAILS].some((name) => name.test(plainName(key))),
+  );
   return Object.fromEntries(Object.entries(columns).map(([key, cell]) => [columnName(key), cell]));
 }
 
@@ -134,7 +138,9 @@ function columnName(key: string): string {
 /** Undefined without input: products write zeros for an answer that no model wrote. */
 function readCounts(holder: string, usage: Json): Json | undefined {
   if (Object.keys(usage).length === 0) return undefined;
-  const fields = new Fields(usage);
+  // Tracing tools mix the names of several shapes.
+  const isMixed = ['tokens', 'metrics'].includes(holder) || 'input' in usage;
+  const fields = new Fields(isMixed ? withDetails(usage) : usage);
   const count = (spellings: readonly string[]): number =>
     countOf(fields.get(fields.find(spellings, isCount))) ?? 0;
   const [given, output, total] = [count(INPUT), count(OUTPUT), count(TOTAL)];
@@ -148,8 +154,6 @@ function readCounts(holder: string, usage: Json): Json | undefined {
   if (input === 0) return undefined;
   const reasoning = count(REASONING) > output ? count(REASONING) : 0;
   const thoughts = total === 0 ? count(THOUGHTS) : 0;
-  // Tracing tools mix the names of several shapes.
-  const isMixed = ['tokens', 'metrics'].includes(holder) || 'input' in usage;
   return {
     input_tokens: input,
     // Some count reasoning only in the total.
@@ -159,6 +163,13 @@ function readCounts(holder: string, usage: Json): Json | undefined {
     // The server prefers `raw` if it knows the shape. It only checks whether `unread` changes the price.
     ...(isMixed ? { unread: Object.fromEntries(extrasIn(usage)) } : { raw: usage }),
   };
+}
+
+/** Cached tokens may be named only among the details of the input. */
+function withDetails(usage: Json): Json {
+  const details = Object.values(filtered(usage, (_, key) => DETAILS.test(plainName(key))));
+  const members = details.flatMap((each) => Object.entries(objectIn(unpacked(each))));
+  return { ...Object.fromEntries(members), ...usage };
 }
 
 function isCount(value: unknown): boolean {
