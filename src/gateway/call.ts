@@ -76,6 +76,8 @@ export interface Turn {
   readonly answersUnstored: boolean;
   readonly isRetry: boolean;
   readonly idempotencyKey: string | null;
+  /** Identifies the key, or the subject of a token. Never stored as it is. */
+  readonly caller: string;
   readonly rights: readonly Right[];
   /** A free stored id that the caller may use. */
   readonly newContext: () => string;
@@ -93,8 +95,6 @@ export interface App {
   readonly scope: string;
   /** The scope without the user. */
   readonly anonymousScope: string;
-  /** The caller to whom the Idempotency-Key belongs. */
-  readonly caller: string;
   /** The metadata of a new context. */
   readonly metadata: Readonly<Record<string, string>>;
   /** The store may refuse the call for a limit, so the model must wait for it. */

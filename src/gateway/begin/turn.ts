@@ -18,6 +18,7 @@ import { refusedBytes } from '../plan/budgets.ts';
 import { withReturning } from '../plan/copies.ts';
 import type { WritePlan } from '../plan/log-changes.ts';
 import { admittedPayer } from '../plan/payer.ts';
+import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { settingsFor } from '../plan/settings.ts';
 
 /** The history of a request whose program keeps it, and sends it with each call. */
@@ -44,6 +45,7 @@ export interface OpenTurn
   readonly isRequestWhole: boolean;
   readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
   readonly key: CallKey | null;
+  readonly replacer: Replacer;
   /** Of the answer before. */
   readonly previous?: Pick<Receipt, 'request' | 'freshCount' | 'omitted'> | undefined;
   readonly recording: Recording;
@@ -124,6 +126,7 @@ export async function beginTurn(
       echo: ownPlaces(plan.echo, info),
     },
     key: turn.key,
+    replacer: replacerOf(call),
     previous: planned.previous && carriedOver(planned.previous),
     recording,
     own: ownHistoryOf(call, planned, { isRequestWhole, recording }),

@@ -4,7 +4,8 @@ import type { Usage } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
 import { withoutAnswer, type CallOutcome } from '../../models/index.ts';
 import { recordOfChoices } from '../plan/choices.ts';
-import { stopReasonOf } from '../protocols/openai.ts';
+import { markReplaceable } from '../plan/replaceable.ts';
+import { isRefusal, stopReasonOf } from '../protocols/openai.ts';
 import type { Answer, Protocol } from '../protocols/protocol.ts';
 import { withReceipt, type PromptFacts } from './receipt.ts';
 import type { OpenTurn } from '../begin/turn.ts';
@@ -52,8 +53,9 @@ function store(
     // The question may be the cause, and would then spoil all later turns.
     return turn.open.endWith(record, { takeBack: status === 'stopped' ? null : turn.question });
   }
+  const isReplaceable = isRefusal(answer) || choices !== undefined;
   return turn.open.endWith(report, {
-    messages,
+    messages: isReplaceable ? markReplaceable(messages, turn.replacer) : messages,
     marks,
     key: isComplete ? turn.key : null,
     plainer: () =>

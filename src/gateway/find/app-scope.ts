@@ -160,8 +160,8 @@ export class AppScope {
   /** An id in one of the scope's groups. All attempts with one Idempotency-Key get the same. */
   newContextId(purpose: string): string {
     const app = this.#app;
-    const key = this.#call.idempotencyKey;
-    const seed = key === null ? randomUUID() : `${app.scope} ${app.caller} ${key} ${purpose}`;
+    const { idempotencyKey: key, caller } = this.#call;
+    const seed = key === null ? randomUUID() : `${app.scope} ${caller} ${key} ${purpose}`;
     for (let i = 0; ; i++) {
       const id = app.contextNamed(hash('sha256', `${i} ${seed}`).slice(0, 20));
       if (groupOf(id) % GROUP_STRIDE !== this.#firstGroup) continue;

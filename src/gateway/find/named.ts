@@ -4,7 +4,6 @@
  * written. If a plan cannot be stored, it reads the log and plans again.
  */
 import { stringFrom } from '../../base/json.ts';
-import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
 import { contextNotFound } from '../../queries/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
@@ -12,6 +11,7 @@ import type { ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { isSideRequest, planTurn, type TurnRequest } from '../plan/log-changes.ts';
+import { replacerOf } from '../plan/replaceable.ts';
 import { fork } from './family.ts';
 import { isBusy, type Findings, type Found } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
@@ -37,7 +37,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     mode,
     afterSeq: null,
     mayBranch: call.destination.kind !== 'named',
-    mayWrite: call.rights.includes('write'),
+    replacer: replacerOf(call),
     digest: body.digest,
     key: keyOf(call),
     isRetry,
@@ -64,8 +64,6 @@ export async function* findNamed(running: RunningCall, context: string): Finding
       await fork(running, found, { id, atSeq: plan.atSeq });
       return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
     }
-    if ((plan.edits.length > 0 || plan.rewindTo !== null) && !request.mayWrite)
-      throw new ApiError('forbidden', 'Changing stored messages needs the right "write".');
     yield {
       kind: 'turn',
       ...found,

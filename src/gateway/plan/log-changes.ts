@@ -18,6 +18,7 @@ import { copiesAmong, copyOf } from './copies.ts';
 import * as history from './history.ts';
 import { itemId, namedId } from './item-references.ts';
 import { overlapOfRepeat } from './repeated-question.ts';
+import { withoutRewind, type Replacer } from './replaceable.ts';
 import { earlierAnswer, type Attempt } from './retries.ts';
 import { withTranscripts } from './spoken-answers.ts';
 import { echoPlaces, receiptOf, type RepeatedFields } from '../end/receipt.ts';
@@ -44,8 +45,7 @@ export interface TurnRequest extends Attempt {
   readonly afterSeq: number | null;
   /** The request gets a fork if the log continues differently after `afterSeq`. */
   readonly mayBranch: boolean;
-  /** The caller has the right `write`. */
-  readonly mayWrite: boolean;
+  readonly replacer: Replacer;
 }
 
 export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
@@ -75,7 +75,7 @@ export type Plan =
   | { readonly kind: 'replay'; readonly last: StoredMessage }
   | { readonly kind: 'branch'; readonly atSeq: number };
 
-/** Throws ApiError: invalid_request, idempotency_conflict. */
+/** Throws ApiError: invalid_request, idempotency_conflict, forbidden. */
 export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const earlier = earlierAnswer(stored.messages, request);
   if (earlier !== undefined && receiptOf(earlier)?.isComplete === true)
@@ -101,13 +101,11 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const needsWindow = isFilledIn || request.messages.some(isReference);
   const wholeCount = isFilledIn ? null : plan.wholeCount;
   const isOwnHistory = shared.hasGap && !needsWindow;
-  return {
-    ...plan,
-    messages: plan.messages.map(withSpelling),
-    wholeCount,
-    needsWindow,
-    isOwnHistory,
-  };
+  const spelt = plan.messages.map(withSpelling);
+  const write = { ...plan, messages: spelt, wholeCount, needsWindow, isOwnHistory };
+  if (request.replacer === null) return write;
+  const current = [...stored.prompt, ...stored.messages];
+  return { ...write, ...withoutRewind(write, current, request.replacer) };
 }
 
 /** Drops an incomplete answer that ends with `earlier`, so that its retry replaces it. */
@@ -123,7 +121,7 @@ export function isSideRequest(log: LogEnd, request: TurnRequest): boolean {
   if (messages.some((message) => history.itemsOf([message])[0]?.isAnswer)) return false;
   if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
   const asked = messages.filter((message) => !isSystem(message));
-  const repeat = request.mayWrite ? overlapOfRepeat(log.messages, asked) : null;
+  const repeat = overlapOfRepeat(log.messages, asked, request.replacer);
   if (repeat !== null && repeat.kept === repeat.known) return false;
   const sent = history.itemsOf(asked);
   return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
@@ -192,9 +190,10 @@ function sharedMessages(
   const sent = history.itemsOf(messages);
   assertCallsKnown(log.messages, { stored, sent });
   const choice = takenChoice(log, messages, sent);
-  const mayRepeat = request.mayWrite && request.mode !== 'whole' && request.afterSeq === null;
-  const repeat = mayRepeat ? overlapOfRepeat(log.messages, messages) : null;
-  const overlap = repeat ?? overlapOf(log, { stored, sent, choice }, request);
+  const repeat = overlapOfRepeat(log.messages, messages, request.replacer);
+  const isRepeat =
+    repeat !== null && mayBeginAt(repeat.kept - repeat.known, { log, stored }, request);
+  const overlap = isRepeat ? repeat : overlapOf(log, { stored, sent, choice }, request);
   if (overlap === null) return null;
   const { kept, known, hasGap = false } = overlap;
   const keptCount = (stored[kept - 1]?.owner ?? -1) + 1;
@@ -226,16 +225,26 @@ function repeatedCount(stored: readonly ItemMessage[], sent: readonly ItemMessag
 
 type Items = Record<'stored' | 'sent', readonly history.Item[]>;
 
+/** Whether the request's first item may be the log's item `index`. */
+function mayBeginAt(
+  index: number,
+  { log, stored }: Pick<Items, 'stored'> & { readonly log: LogEnd },
+  { mode, afterSeq }: TurnRequest,
+): boolean {
+  if (afterSeq !== null) return index === itemAfter(log, stored, afterSeq);
+  return mode !== 'whole' || (log.isWhole && index === 0);
+}
+
+function itemAfter(log: LogEnd, stored: Items['stored'], seq: number): number {
+  return stored.findLastIndex(({ owner }) => (log.messages[owner]?.seq ?? 0) <= seq) + 1;
+}
+
 function overlapOf(
   log: LogEnd,
   { stored, sent, choice }: Items & { readonly choice: number },
   { mode, afterSeq }: TurnRequest,
 ): history.Overlap | null {
-  if (afterSeq !== null) {
-    const from =
-      stored.findLastIndex(({ owner }) => (log.messages[owner]?.seq ?? 0) <= afterSeq) + 1;
-    return history.overlapFrom(stored, sent, from);
-  }
+  if (afterSeq !== null) return history.overlapFrom(stored, sent, itemAfter(log, stored, afterSeq));
   const hasAnswer = sent.some(({ isAnswer }) => isAnswer);
   if (mode === 'new' || (mode === 'any' && !hasAnswer)) return history.overlapOfNew(stored, sent);
   // A program that has sent its whole history, and now sends no more, has gone back in it.

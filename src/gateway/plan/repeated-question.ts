@@ -4,16 +4,18 @@ import { FILE } from '../../messages/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { receiptOf } from '../end/receipt.ts';
 import { isRefusal } from '../protocols/openai.ts';
-import { itemsOf, overlapBeforeAnswer, type Overlap } from './history.ts';
+import { itemsOf, overlapBeforeAnswer, type Item, type Overlap } from './history.ts';
+import { mayRemove, type Replacer } from './replaceable.ts';
 
 /** The overlap by which the new answer replaces the refusal that ends `log`. Null for any other request. */
 export function overlapOfRepeat(
   log: readonly ItemMessage[],
   messages: readonly ItemMessage[],
+  replacer: Replacer,
 ): Overlap | null {
   if (!endsRefusal(log, log.length - 1)) return null;
-  const stored = itemsOf(log);
-  const sent = itemsOf(messages);
+  const stored = itemsWithFiles(log);
+  const sent = itemsWithFiles(messages);
   const count = sent.findLastIndex(({ isAnswer }) => !isAnswer) + 1;
   const overlap = count === 0 ? null : overlapBeforeAnswer(stored, sent, count);
   if (overlap === null) return null;
@@ -22,14 +24,7 @@ export function overlapOfRepeat(
   const removesAnswer = log.some(
     (message, i) => i >= keptCount && receiptOf(message) && !endsRefusal(log, i),
   );
-  // Keys do not show files, and the same words about another picture are another question.
-  const asked = stored.slice(overlap.kept - overlap.known);
-  const hasOtherFile = sent.slice(0, count).some(({ key, owner }, i) => {
-    return (
-      key.includes(FILE) && contentOf(messages[owner]) !== contentOf(log[asked[i]?.owner ?? -1])
-    );
-  });
-  return removesAnswer || hasOtherFile ? null : overlap;
+  return removesAnswer || !mayRemove(log.slice(keptCount), replacer) ? null : overlap;
 }
 
 function endsRefusal(log: readonly ItemMessage[], index: number): boolean {
@@ -37,6 +32,13 @@ function endsRefusal(log: readonly ItemMessage[], index: number): boolean {
   if (receipt === undefined) return false;
   const messages = log.slice(Math.max(0, index + 1 - receipt.count), index + 1);
   return isRefusal({ messages, head: receipt.head });
+}
+
+/** Items whose keys show their files: the same words about another picture are another question. */
+function itemsWithFiles(messages: readonly ItemMessage[]): Item[] {
+  return itemsOf(messages).map((item) =>
+    item.key.includes(FILE) ? { ...item, key: contentOf(messages[item.owner]) } : item,
+  );
 }
 
 /** The same for a message with large files as for one with the log's links to them. */

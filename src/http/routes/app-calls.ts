@@ -51,7 +51,6 @@ export function appOf(request: FastifyRequest, sent: Sent, { record }: ApiRouteD
   return {
     scope: JSON.stringify([grant.tenant, prefix, metadata]),
     anonymousScope: JSON.stringify([grant.tenant, prefix, { ...metadata, user_id: undefined }]),
-    caller: grant.client,
     metadata: { ...metadata, ...parentOf(request, metadata.session_id) },
     isLimited: request.quota != null,
     isAudited: record !== undefined,

@@ -86,6 +86,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     answersUnstored: answersUnstored(request, deps),
     isRetry: key !== null || isMarkedRetry(request, conversation),
     idempotencyKey: key,
+    caller: grant.client,
     rights: grant.rights,
     ownIds,
     newContext: () => {

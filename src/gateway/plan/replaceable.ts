@@ -1,0 +1,58 @@
+/**
+ * Lets a caller without the right `write` replace its own refusals, unchosen answers and prefills.
+ * Each such message is marked with its caller. Marking another's message would take an edit, so a
+ * forged mark exposes only the forger's own.
+ */
+import { hash } from 'node:crypto';
+import { ApiError } from '../../base/errors.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import type { StoredMessage, TurnWrite } from '../../service/index.ts';
+import type { Turn } from '../call.ts';
+import { answerBefore } from './choices.ts';
+
+const MARK = 'fastpaca_replaceable_by';
+const DIGEST_CHARS = 16;
+/** Most messages that one turn removes by their marks. Each is an edit in its command. */
+const REMOVED_MAX = 64;
+
+/** The mark of a caller. Null with the right `write`, which needs none. */
+export type Replacer = string | null;
+
+type Changes = Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages'>;
+
+export function replacerOf({ rights, caller }: Turn): Replacer {
+  if (rights.includes('write')) return null;
+  return hash('sha256', `${MARK} ${caller}`, 'base64url').slice(0, DIGEST_CHARS);
+}
+
+export function markReplaceable(messages: ItemMessage[], replacer: Replacer): ItemMessage[] {
+  if (replacer === null) return messages;
+  return messages.map((each) => ({ ...each, metadata: { ...each.metadata, [MARK]: replacer } }));
+}
+
+export function mayRemove(messages: readonly ItemMessage[], replacer: Replacer): boolean {
+  if (replacer === null) return true;
+  const isOwn = ({ metadata }: ItemMessage) => metadata?.[MARK] === replacer;
+  return messages.length <= REMOVED_MAX && messages.every(isOwn);
+}
+
+/**
+ * The changes as a caller without `write` makes them. It removes each message by itself, because a
+ * rewind would also undo a later compaction. Throws ApiError forbidden.
+ */
+export function withoutRewind(
+  { edits, rewindTo, messages }: Changes,
+  log: readonly StoredMessage[],
+  replacer: string,
+): Changes {
+  const removed = rewindTo === null ? [] : log.filter(({ seq }) => seq > rewindTo);
+  if (edits.length > 0 || !mayRemove(removed, replacer))
+    throw new ApiError('forbidden', 'Changing stored messages needs the right "write".');
+  const prefill = answerBefore(messages, messages.length);
+  const asked = messages.slice(0, messages.length - prefill.length);
+  return {
+    edits: removed.toReversed().map(({ seq }) => ({ seq, message: null })),
+    rewindTo: null,
+    messages: [...asked, ...markReplaceable(prefill, replacer)],
+  };
+}
