@@ -13,7 +13,7 @@ import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
-import { losesTask } from './lost-task.ts';
+import { isSummarised, losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt } from './prompt.ts';
 
@@ -29,6 +29,7 @@ interface Cut {
   readonly window: Window;
   /** The cut has exactly the messages of the context's own window. */
   readonly isWindow: boolean;
+  readonly hasSummary: boolean;
 }
 
 export class OwnPrompt extends Prompt {
@@ -123,14 +124,15 @@ export class OwnPrompt extends Prompt {
     const rest = shown.filter(({ parts }, i) => i !== summaryAt && parts[0]?.['text'] !== content);
     const own = request.filter((_, i) => chosen.has(i));
     const isWindow = isExact && windowBudget === null && keysOf(own) === keysOf(rest);
-    return { messages, own, freshCount, window, isWindow };
+    return { messages, own, freshCount, window, isWindow, hasSummary: summaryAt !== -1 };
   }
 
   /** Puts the cut into the request. False if it drops nothing, or would drop an agent's task. */
   #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
-    if (losesTask(protocol.messagesOf(body), cut.own)) return false;
+    const isCovered = cut.hasSummary && isSummarised(cut.window.fields);
+    if (!isCovered && losesTask(protocol.messagesOf(body), cut.own)) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
     this.tokens = tokensByBytes(cut);

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { ModelSizes } from '../../../src/models/sizes.ts';
+import { SUMMARY_PREFIX } from '../../../src/reads/index.ts';
 import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { SEED } from '../../support/seed.ts';
@@ -92,6 +93,22 @@ rule('an agent above its budget goes whole while the model takes it', async (cha
   assert.equal(headers.get('fastpaca-cut'), null);
   assert.deepEqual(gateway.model.seen.at(-1)?.body[chat.way.member], chat.messagesOf(texts));
   assert.deepEqual(await chat.stored(), [[...texts, 'Done']]);
+});
+
+rule("a summary stands for an agent's task", async (chat) => {
+  const step = (i: number) => [`Step ${i} of ${chat.name}`, `OUT-${i} ${words(500)}`];
+  const texts = ['TASK-1', ...[1, 2, 3, 4].flatMap(step)];
+  const budget = { 'fastpaca-budget': '3000' };
+  const { headers } = await chat.ask(texts, `Step 5 of ${chat.name}`, budget);
+  const text = `${SUMMARY_PREFIX}the files are half counted.`;
+  const context = `${gateway.url}/v1/contexts/${headers.get('fastpaca-context')}`;
+  const replacement = [{ role: 'user', parts: [{ type: 'text', text }] }];
+  assert.equal((await call(`${context}/compact`, 'POST', { replacement })).status, 200);
+
+  await chat.ask([...texts, ...step(5)], 'Done', budget);
+  const got = gateway.model.seen.at(-1)?.text ?? '';
+  assert.deepEqual(namesIn(got), ['OUT-5']);
+  assert.ok(got.includes(text));
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
