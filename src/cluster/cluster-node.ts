@@ -449,7 +449,7 @@ export class ClusterNode {
     }
     if (storage.spaceState !== 'hard') return;
     this.halted = true;
-    logger.error({ type: 'disk_full' }, 'free disk space is below FASTPACA_DISK_HARD_FREE_BYTES: writes stopped, stale reads only');
+    logger.error({ type: 'disk_full' }, 'free disk space is below FASTPACA_DISK_HARD_FREE_BYTES, or too small for a compaction: writes stopped, stale reads only');
     this.health.stop('read_only', 'the disk is full; the node returns by itself when there is space');
     for (const listener of this.listeners) listener.halted?.();
     await storage.releaseBallast();

@@ -28,6 +28,11 @@ const AFTER_ALL = Uint8Array.of(0xff);
 /** Tracks its open iterators: each keeps the rows and the files that it can see. */
 export class Database extends Level<Uint8Array, Uint8Array> {
   readonly #iterators = new Set<Resource>();
+  #rangeCompactions = 0;
+
+  get isCompactingRange(): boolean {
+    return this.#rangeCompactions > 0;
+  }
 
   override attachResource(resource: Resource): void {
     super.attachResource(resource);
@@ -40,7 +45,8 @@ export class Database extends Level<Uint8Array, Uint8Array> {
   }
 
   override async compactRange(start: Uint8Array, end: Uint8Array): Promise<void> {
-    await super.compactRange(start, end);
+    this.#rangeCompactions++;
+    await super.compactRange(start, end).finally(() => this.#rangeCompactions--);
     await this.#emptyInfoLog();
   }
 

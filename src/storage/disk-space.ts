@@ -90,6 +90,8 @@ export class DiskSpace {
 
   /** The hard limit. It rises if another program has taken the room for which the upper levels were admitted. */
   private get hardBytes(): number {
+    // That compaction began with room, and its copy is already missing from the free space.
+    if (this.db.isCompactingRange) return this.options.freeHardBytes;
     return Math.max(this.options.freeHardBytes, this.upperLevelBytes - RESTING_UPPER_LEVEL_BYTES);
   }
 

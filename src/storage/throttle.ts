@@ -15,7 +15,7 @@ const CHECK_BYTES = MIB;
 /** Above this size, LevelDB moves tables out of level 1 by itself. */
 const LEVEL1_RESTING_BYTES = 10 * MIB;
 /** A node takes seconds to halt. Its last writes must pass meanwhile, and must not fill the disk. */
-const HALTING_MS_PER_MIB = 250;
+const WITHOUT_ROOM_MS_PER_MIB = 250;
 const POLL_MS = 20;
 
 export class Throttle {
@@ -34,7 +34,7 @@ export class Throttle {
     if (this.#uncheckedBytes < CHECK_BYTES) return null;
     const mebibytes = this.#uncheckedBytes / MIB;
     this.#uncheckedBytes = 0;
-    return this.#isBehind() || this.#isHalting() ? this.#wait(mebibytes) : null;
+    return this.#isBehind() || this.#disk.state === 'hard' ? this.#wait(mebibytes) : null;
   }
 
   #isBehind(): boolean {
@@ -42,21 +42,18 @@ export class Throttle {
     return this.#disk.upperLevelBytes > this.#disk.upperLevelBytesMax;
   }
 
-  #isHalting(): boolean {
-    return this.#disk.state === 'hard';
+  #hasRoom(): boolean {
+    return this.#disk.canCompact() && this.#disk.state !== 'hard';
   }
 
   async #wait(mebibytes: number): Promise<void> {
-    const earliestWhileHalting = performance.now() + mebibytes * HALTING_MS_PER_MIB;
+    const earliestWithoutRoom = performance.now() + mebibytes * WITHOUT_ROOM_MS_PER_MIB;
     await this.#awaitLevel1();
-    if (this.#isBehind() && !this.#isHalting() && this.#disk.canCompact()) {
+    if (this.#isBehind() && this.#hasRoom()) {
       await this.#db.mergeLevel0();
       await this.#awaitLevel1();
     }
-    while (this.#isHalting() && performance.now() < earliestWhileHalting) {
-      await sleep(POLL_MS);
-      this.#disk.refresh();
-    }
+    while (!this.#hasRoom() && performance.now() < earliestWithoutRoom) await sleep(POLL_MS);
   }
 
   async #awaitLevel1(): Promise<void> {
