@@ -15,7 +15,7 @@ import { Provider, type Block, type ModelRequest } from './anthropic.ts';
 import { eraseUser } from './erase-user.ts';
 import { startServer, type ServerOptions } from './mastra-app.ts';
 
-type ServerKind = Pick<ServerOptions, 'isRouter' | 'hasUsage'>;
+type ServerKind = Pick<ServerOptions, 'isRouter' | 'hasUsage' | 'unlisted'>;
 
 const client = createClient();
 const DONE = { type: 'text', text: 'Done.' };
@@ -140,23 +140,62 @@ for (const [kind, options] of Object.entries({ with: {}, without: { settings: {}
   });
 }
 
-test('a sub-agent that no instance lists writes as the user before its caller answers', async () => {
-  const provider = new Provider(new Dice(1));
-  const answers = [use('agent-doctor', { prompt: 'secret' }), DONE];
-  const storage = new FastpacaStore({ prefix: 'unlisted:' });
+/** The holders of a sub-agent's words before and after an erasure, if its caller never answers. */
+async function eraseBeforeAnswer(user: string, method: 'generate' | 'stream', kind: ServerKind) {
+  const [provider, prefix] = [new Provider(new Dice(1)), `${user}:`];
   const held: string[][] = [];
+  let calls = 0;
   async function model(request: ModelRequest): Promise<Response> {
-    if (answers.length > 0) return provider.answer(request, answers.splice(0, 1));
+    calls += 1;
+    if (calls === 1) return provider.answer(request, [use('agent-doctor', { prompt: 'secret' })]);
+    if (request.model.includes('sonnet')) return provider.answer(request, [DONE]);
     // A caller that dies here leaves the store as it is now.
-    held.push(await holders('unlisted:', 'secret'));
-    await eraseUser('u-21');
-    held.push(await holders('unlisted:', 'secret'));
+    held.push(await holders(prefix, 'secret'));
+    await eraseUser(user);
+    held.push(await holders(prefix, 'secret'));
     return Response.json({}, { status: 400 });
   }
-  const agent = startServer({ storage, model, features: ['doctor'] });
-  storage.__registerMastra({});
-  await assert.rejects(agent.generate('Hi', { memory: { resource: 'u-21', thread: 't' } }));
+  const storage = new FastpacaStore({ prefix });
+  const agent = startServer({ storage, model, features: ['doctor'], ...kind });
+  const options = { memory: { resource: user, thread: 't' } };
+  if (method === 'generate') await assert.rejects(agent.generate('Hi', options));
+  else await (await agent.stream('Hi', options)).consumeStream();
+  return held;
+}
+
+for (const unlisted of ['chosen', 'outside'] as const) {
+  for (const method of ['generate', 'stream'] as const) {
+    test(`an unlisted sub-agent writes as the user before its caller answers: ${unlisted}, ${method}`, async () => {
+      const held = await eraseBeforeAnswer(`known-${unlisted}-${method}`, method, { unlisted });
+      assert.deepEqual(held, [['thread'], []]);
+    });
+
+    test(`an unlisted sub-agent draws a warning if its caller lacks withUsage: ${unlisted}, ${method}`, async (t) => {
+      const { mock } = t.mock.method(console, 'warn', () => {});
+      const kind = { unlisted, hasUsage: false };
+      await eraseBeforeAnswer(`unknown-${unlisted}-${method}`, method, kind);
+      const warnings = mock.calls.map((call) => String(call.arguments[0])).join('\n');
+      assert.match(warnings, /t-\S+ of \S+-doctor .* in withUsage/);
+    });
+  }
+}
+
+test('a listed sub-agent writes as the user without withUsage', async (t) => {
+  const { mock } = t.mock.method(console, 'warn', () => {});
+  const held = await eraseBeforeAnswer('listed', 'generate', { hasUsage: false });
   assert.deepEqual(held, [['thread'], []]);
+  assert.equal(mock.callCount(), 0);
+});
+
+test("a sub-agent that a model invents takes no other user's thread", async () => {
+  const { agent } = serverWith([use('agent-marie', { prompt: 'Hi' })], { prefix: 'invented:' });
+  await agent.generate('Hi', { memory: { resource: 'eva', thread: 'chat' } });
+  const memory = { resource: 'eva-marie', thread: `chat-${crypto.randomUUID()}` };
+  await agent.generate('secret', { memory });
+  await eraseUser('eva');
+  assert.deepEqual(await holders('invented:', 'secret'), ['thread']);
+  await eraseUser('eva-marie');
+  assert.deepEqual(await holders('invented:', 'secret'), []);
 });
 
 test('another process lists a run that waits, and approves it', async () => {

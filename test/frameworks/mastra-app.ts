@@ -34,6 +34,8 @@ export interface ServerOptions {
   readonly isRouter?: boolean;
   /** Default: true. */
   readonly hasUsage?: boolean;
+  /** Hides the sub-agents from the store: a function chooses them, or there is no instance. */
+  readonly unlisted?: 'chosen' | 'outside';
 }
 
 export function png(bytes: number): Buffer {
@@ -88,6 +90,7 @@ function confirmation() {
 
 export function startServer(options: ServerOptions) {
   const { storage, model, memory = {}, features, isRouter, hasUsage = true } = options;
+  const { unlisted } = options;
   const anthropic = createAnthropic({
     apiKey: 'none',
     baseURL: 'http://127.0.0.1',
@@ -97,7 +100,7 @@ export function startServer(options: ServerOptions) {
     return { id, name: id, description: id, instructions: id, model: anthropic(modelId) as never };
   };
   const newMemory = (): Memory => {
-    const own = new Memory({ options: memory });
+    const own = new Memory({ options: memory, ...(unlisted && { storage }) });
     return hasUsage && storage.name === 'FastpacaStore' ? withUsage(own) : own;
   };
   // The doctor inherits the memory of its caller, and does not pass it on.
@@ -113,14 +116,16 @@ export function startServer(options: ServerOptions) {
   const has = (name: string): boolean => features.includes(name as Feature);
   const web_search = anthropic.tools.webSearch_20250305() as never;
   const tools = Object.entries({ lookup, screenshot, broken, refund, question, web_search });
+  const agents = has('doctor') ? { doctor: newDoctor() } : {};
   const support = new Agent({
     ...about('support', 'claude-opus-4-5'),
     tools: Object.fromEntries(tools.filter(([name]) => has(name))),
-    agents: has('doctor') ? { doctor: newDoctor() } : {},
+    agents: unlisted === 'chosen' ? () => agents : agents,
     workflows: has('confirm') ? { confirm: confirmation() } : {},
     signals: has('tasks') ? [new TaskSignalProvider()] : [],
     ...(!isRouter && { memory: newMemory() }),
   });
+  if (unlisted === 'outside') return support;
   const mastra = new Mastra({ agents: { support }, storage, logger: false });
   return mastra.getAgent('support');
 }

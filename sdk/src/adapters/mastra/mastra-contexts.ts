@@ -14,7 +14,7 @@ import { hasCode } from '../../client/errors.ts';
 import type { ContextEntry, ContextInfo, Settings } from '../../client/types.ts';
 import { erase, gather, nameOf, prepare } from '../contexts.ts';
 import { collect, ifExists } from '../history.ts';
-import { CalledSubAgents } from './mastra-delegation.ts';
+import { OfferedSubAgents } from './mastra-delegation.ts';
 import { readRecord, type Dated } from './mastra-records.ts';
 
 export interface Owner {
@@ -36,7 +36,7 @@ const DELEGATED_ID = /^(.+)-[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}$/s;
 
 export class MastraContexts {
   readonly client: Client;
-  readonly called = new CalledSubAgents();
+  readonly offered = new OfferedSubAgents();
   readonly #prefix: string;
   readonly #settings: (owner: Owner) => Settings;
   readonly #subAgents: () => ReadonlySet<string>;
@@ -44,7 +44,7 @@ export class MastraContexts {
 
   constructor(client: Client, { prefix, settings, subAgents, hasRun }: MastraContextsOptions) {
     this.#hasRun = hasRun;
-    this.#subAgents = () => new Set([...subAgents(), ...this.called.names]);
+    this.#subAgents = () => new Set([...subAgents(), ...this.offered.names]);
     this.client = client;
     this.#prefix = prefix;
     this.#settings = settings;
@@ -105,6 +105,16 @@ export class MastraContexts {
     return { ...settings, metadata: { ...link, ...settings.metadata } };
   }
 
+  /** Tells of a new thread that may be a sub-agent's or another user's: either guess can be wrong. */
+  async warnIfUserIsUnknown({ id, resourceId }: Thread): Promise<void> {
+    const caller = await this.#possibleCaller(id, resourceId);
+    if (caller === null || this.#isSubAgent(resourceId, caller)) return;
+    console.warn(
+      `The thread ${id} of ${resourceId} may be a sub-agent's. Until its caller has answered, ` +
+        "the erasure of its user misses it. Wrap the calling agent's Memory in withUsage.",
+    );
+  }
+
   /** Gives the caller's user a thread that the caller's answer names as a sub-agent's. */
   async adopt(threadId: string, callerId: string): Promise<void> {
     const context = await this.of('thread', threadId);
@@ -162,7 +172,7 @@ export class MastraContexts {
   async #ancestors(threadId: string, resourceId: string): Promise<Required<Owner>[]> {
     const parent = await this.#possibleCaller(threadId, resourceId);
     if (parent === null) return [];
-    const isSubAgent = this.#subAgents().has(resourceId.slice(parent.resourceId.length + 1));
+    const isSubAgent = this.#isSubAgent(resourceId, parent);
     if (!isSubAgent && !(await this.#isLinked(threadId, parent.id))) return [];
     const above = await this.#ancestors(parent.id, parent.resourceId);
     return [{ threadId: parent.id, resourceId: parent.resourceId }, ...above];
@@ -173,6 +183,10 @@ export class MastraContexts {
     const id = DELEGATED_ID.exec(threadId)?.[1];
     const caller = id === undefined ? null : await readRecord<Thread>(await this.of('thread', id));
     return caller !== null && resourceId.startsWith(`${caller.resourceId}-`) ? caller : null;
+  }
+
+  #isSubAgent(resourceId: string, caller: Thread): boolean {
+    return this.#subAgents().has(resourceId.slice(caller.resourceId.length + 1));
   }
 
   async #isLinked(threadId: string, parentId: string): Promise<boolean> {

@@ -3,7 +3,7 @@ import type { MastraDBMessage } from '@mastra/core/memory';
 
 /** Mastra gives a model each sub-agent as a tool. */
 const TOOL_PREFIX = 'agent-';
-const CALLED_MAX = 1000;
+const OFFERED_MAX = 1000;
 
 interface Caller {
   /** Without the sub-agents that a function chooses for each request. */
@@ -24,8 +24,11 @@ export function subAgentNames(agents: Record<string, object> = {}): Set<string> 
   return names;
 }
 
-/** The names that models have called last, also of sub-agents that no instance of Mastra lists. */
-export class CalledSubAgents {
+/**
+ * The names that models were offered last, also of sub-agents that no instance of Mastra lists.
+ * Those that a model calls are no evidence: it can invent them.
+ */
+export class OfferedSubAgents {
   readonly names = new Set<string>();
 
   note(toolName: string): void {
@@ -34,7 +37,7 @@ export class CalledSubAgents {
     this.names.delete(name);
     this.names.add(name);
     const [oldest = ''] = this.names;
-    if (this.names.size > CALLED_MAX) this.names.delete(oldest);
+    if (this.names.size > OFFERED_MAX) this.names.delete(oldest);
   }
 }
 

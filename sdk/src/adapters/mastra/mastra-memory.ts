@@ -315,6 +315,7 @@ export class FastpacaMemory extends MemoryStorage {
         this.#contexts.asUser(context, { threadId: id, resourceId });
       const withSettings = async (old: Thread | null): Promise<R> => {
         const thread = change(old);
+        if (thread !== null && old === null) await this.#contexts.warnIfUserIsUnknown(thread);
         if (thread !== null && thread.resourceId !== old?.resourceId) {
           const writer = await writerOf(thread);
           await writer.update(await this.#contexts.threadSettings(id, thread.resourceId));

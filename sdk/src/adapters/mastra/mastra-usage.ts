@@ -40,6 +40,11 @@ export function usageProcessor(
   }
   return {
     id: 'fastpaca-usage',
+    processInputStep({ tools = {} }) {
+      // A sub-agent's first write must know its user.
+      for (const name of Object.keys(tools)) contexts.offered.note(name);
+      return undefined;
+    },
     async processLLMRequest({ requestContext, model, ...args }) {
       const state: State = args.state;
       const memory = requestContext?.get('MastraMemory') as { thread?: Thread } | undefined;
@@ -48,9 +53,7 @@ export function usageProcessor(
       state.open = { provider: model.provider, model: model.modelId };
     },
     processLLMResponse: (response) => close(response.state, reportOf(response)),
-    processOutputStep({ state, finishReason, messageList, toolCalls = [] }) {
-      // The tools run next, and a sub-agent's first write must know its user.
-      for (const { toolName } of toolCalls) contexts.called.note(toolName);
+    processOutputStep({ state, finishReason, messageList }) {
       // Mastra shows no response that comes from its cache either.
       if (finishReason && finishReason !== 'error') close(state, undefined);
       return messageList;
