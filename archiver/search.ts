@@ -128,7 +128,7 @@ export const LIST_UNINDEXED = `
 
 /** Bounds of one step. Most ranges have a few messages, and a step of long texts must end within its time limit. */
 const STEP_RANGES = 128;
-const STEP_MESSAGES = 512;
+const STEP_MESSAGES = RANGE_MESSAGES;
 /**
  * Deletes the ranges that it indexes. It locks the messages, so that the words of one that is erased meanwhile do not stay. Nodes work side by side, each on ranges that no other has taken.
  */
@@ -154,12 +154,15 @@ WITH taken AS (
 )
 SELECT count(*)::int AS ranges, EXISTS (SELECT FROM fastpaca_unchecked_words) AS "hasUnchecked" FROM taken`;
 
-/** Messages that one step checks. New ones wait for it. */
-const CHECKED_MESSAGES = 256;
-/** Lists the next messages whose words are outdated. Their facts are not. No row: nothing is left, or another node is at work. */
+/** Messages that one step checks. New ones wait for it, and erasures wait for the step that indexes them again. */
+const CHECKED_MESSAGES = 64;
+/**
+ * Lists the next messages whose words are outdated. Their facts are not. No row: nothing is left, or another node is at work.
+ * Without LIMIT 1 the planner expects a thousand places in the new table, and compiles the statement at each step.
+ */
 const LIST_OUTDATED = `
 WITH place AS (
-  SELECT context_id, seq FROM fastpaca_unchecked_words FOR UPDATE SKIP LOCKED
+  SELECT context_id, seq FROM fastpaca_unchecked_words LIMIT 1 FOR UPDATE SKIP LOCKED
 ), page AS (
   SELECT w.* FROM place p, LATERAL (
     SELECT context_id, seq, words FROM message_words WHERE (context_id, seq) > (p.context_id, p.seq) ORDER BY context_id, seq LIMIT ${CHECKED_MESSAGES}) AS w

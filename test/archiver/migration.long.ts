@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import pg, { type Client } from 'pg';
 import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
+import type { Queryable } from '../../archiver/postgres.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { CALL_FORMAT } from '../../src/contexts/index.ts';
 import { openAccess } from '../support/archive-access.ts';
@@ -27,6 +28,8 @@ const OPTIONS = { migrate: true, clusterId: 'c' };
 const BEFORE_FACTS = RELEASES[7];
 /** The last release that indexes words as they are encoded. */
 const BEFORE_FOLDING = RELEASES[8];
+/** The default of Postgres. */
+const JIT_ABOVE_COST = 100_000;
 const INCOMPLETE = /this view is incomplete/;
 const RELATIONS = [
   'contexts',
@@ -227,10 +230,19 @@ test('old words are folded in steps, by nodes that do not own the archive, while
   assert.deepEqual(await finders(old, 'certificate'), ['during']);
   await client.query('SET ROLE pg_monitor');
   const isUpToDate = async () => true;
-  const search = new ArchiveSearch({ ...options, pool: client, indexer: client, isUpToDate });
+  const costs: number[] = [];
+  const indexer: Queryable = {
+    async query(text) {
+      const { rows } = await client.query(`EXPLAIN (FORMAT JSON) ${text}`);
+      costs.push(rows[0]['QUERY PLAN'][0].Plan['Total Cost']);
+      return client.query(text);
+    },
+  };
+  const search = new ArchiveSearch({ ...options, pool: client, indexer, isUpToDate });
   search.index();
   await until('the old words', () => isEmpty('fastpaca_unchecked_words'));
   await search.close();
+  assert.ok(Math.max(...costs) < JIT_ABOVE_COST, `Postgres compiles a step: ${costs.join(', ')}`);
 
   for (const [, typed] of SPELLINGS) {
     for (const node of [search, old])
