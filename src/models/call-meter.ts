@@ -2,14 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import type { ApiError } from '../base/errors.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
-import {
-  isMeasured,
-  resultOf,
-  withResult,
-  type CallResult,
-  type Usage,
-} from '../contexts/index.ts';
-import { readCharge, usageOfResponse } from '../prices/index.ts';
+import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
+import { isFinal, readCharge, UNFINISHED, usageOfResponse } from '../prices/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { answerTokens } from './rough-tokens.ts';
 import type { Upstream, UpstreamAnswer, UpstreamError } from './upstream.ts';
@@ -113,7 +107,7 @@ export class CallMeter {
   async spend(report: Usage): Promise<void> {
     if (this.#payer === null || resultOf(report)?.isRefused === true) return;
     const nanos = await this.#parts.addSpending?.(this.#payer, report);
-    if (isMeasured(report)) this.#nanos = nanos ?? 0;
+    if (isFinal(report)) this.#nanos = nanos ?? 0;
   }
 
   /** The record of a call of which nothing more becomes known. An outage may store it days later. */
@@ -129,7 +123,7 @@ export class CallMeter {
     const { isAside } = this.#call;
     const { model, service_tier: tier, usage } = response;
     const charge = this.#chargedUsd === null ? usage : { cost: this.#chargedUsd };
-    const chargedNanos = isObject(charge) ? readCharge(charge) : undefined;
+    const chargedNanos = isObject(charge) && !charge[UNFINISHED] ? readCharge(charge) : undefined;
     const result = {
       ...outcome,
       firstTokenMs: this.#firstTokenMs,
@@ -150,9 +144,11 @@ export class CallMeter {
       // A usage that cannot be read leaves the call unmeasured.
       report = withResult(read(fields, isAside), result);
     }
-    const needsCount = this.#payer !== null && !outcome.isRefused && !isMeasured(report);
-    if (!needsCount || this.#promptTokens === 0) return report;
-    const counted = { inputTokens: this.#promptTokens, outputTokens: answerTokens(response) };
+    const needsCount = this.#payer !== null && !outcome.isRefused && !isFinal(report);
+    const inputTokens = report.inputTokens || this.#promptTokens;
+    if (!needsCount || inputTokens === 0) return report;
+    const outputTokens = Math.max(report.outputTokens, answerTokens(response));
+    const counted = { inputTokens, outputTokens };
     return withResult(report, { ...result, counted });
   }
 

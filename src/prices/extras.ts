@@ -6,6 +6,7 @@
 import { asObject, isObject, listIn, stringFrom, type JsonObject } from '../base/json.ts';
 import { MODES, PAID_COUNTS, snakeCase, TOKEN_COUNT, TOOL_COUNT } from '../messages/usage-names.ts';
 import type { Units } from './read-usage.ts';
+import { UNFINISHED } from './unfinished.ts';
 
 /** Marks a pass whose extras need rates. A pass of release 0.2.0 lacks it, and keeps its price. */
 export const HAS_EXTRAS = 'has_extras';
@@ -54,7 +55,8 @@ interface Member {
 }
 
 export function extrasIn(units: Units): string[] {
-  const isExtra = (name: string) => name !== HAS_EXTRAS && !STANDARD_UNIT.test(name);
+  const isExtra = (name: string) =>
+    name !== HAS_EXTRAS && name !== UNFINISHED && !STANDARD_UNIT.test(name);
   return Object.keys(units).filter((name) => units[name] && isExtra(name));
 }
 

@@ -1,5 +1,6 @@
 /** Prices of model calls: reads a provider's usage, and turns it into dollars and sums. */
 export { usageOfResponse } from './extras.ts';
+export { asUnfinished, isFinal, isUnfinished, UNFINISHED } from './unfinished.ts';
 export { readCharge } from './upstream-charge.ts';
 export { priceTableVersion } from './price-table-version.ts';
 export { loadPricePackage, type PricedCall, Prices } from './prices.ts';

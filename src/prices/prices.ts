@@ -9,7 +9,6 @@ import { DAY_MS, HOUR_SECONDS } from '../base/time.ts';
 import type { OwnPrices, Rate, Rates } from '../config/prices-file.ts';
 import {
   chargeOf,
-  isMeasured,
   isRefused,
   NANOS_PER_USD,
   type ModelCall,
@@ -18,6 +17,7 @@ import {
 } from '../contexts/index.ts';
 import { extrasIn, HAS_EXTRAS, TIER, UNLISTED } from './extras.ts';
 import { providerId, type PricePackage, type Units } from './read-usage.ts';
+import { isFinal, UNFINISHED } from './unfinished.ts';
 
 const MODELS_MAX = 10_000;
 const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
@@ -93,7 +93,7 @@ export class Prices {
   /** The cost of one call, as the API and the archive show it; null if it is unknown. */
   usdOf(model: string, call: PricedCall): number | null {
     if (isRefused(call.usage)) return 0;
-    const nanos = isMeasured(call.usage) ? this.nanosOf(model, call) : null;
+    const nanos = isFinal(call.usage) ? this.nanosOf(model, call) : null;
     return nanos === null ? null : nanos / NANOS_PER_USD;
   }
 
@@ -153,7 +153,8 @@ export class Prices {
   /** Null if the package cannot apply the rates. */
   #packageMicros(rates: Rates, units: Units): number | null {
     // It warns of units that it does not know.
-    const { [HAS_EXTRAS]: _, [TIER]: __, [UNLISTED]: ___, ...counts } = units;
+    const counts = { ...units };
+    for (const mark of [HAS_EXTRAS, TIER, UNLISTED, UNFINISHED]) delete counts[mark];
     const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];
     const provider = { id: '', name: '', api_pattern: '', models };
     try {
@@ -296,6 +297,8 @@ function unitsOf(usage: Usage, pass: Pass | null): Units {
     units['cache_read_tokens'] = usage.cachedTokens;
     units['cache_write_tokens'] = usage.details?.cacheWriteTokens ?? 0;
   } else for (const { name, count } of pass.units) units[name] = count;
+  // The call's output may be the store's own count.
+  if (UNFINISHED in units) units['output_tokens'] = usage.outputTokens;
   return units;
 }
 

@@ -7,6 +7,7 @@ import { USAGE_TOKENS_MAX, type Pass, type Usage } from '../contexts/index.ts';
 import { extrasOfCall, withExtras } from './extras.ts';
 import { loadPricePackage } from './prices.ts';
 import { providerId, readUsage, type PricePackage, type ReadPass } from './read-usage.ts';
+import { UNFINISHED } from './unfinished.ts';
 
 const NAME_CHARS_MAX = 256;
 const URL_CHARS_MAX = 2048;
@@ -199,11 +200,20 @@ function passesOf(prices: PricePackage, provider: string, fields: ReportFields):
   const count = COUNTS.find((name) => fields[name] !== undefined);
   if (count !== undefined) throw invalid(count, `Send either usage or ${count}, not both.`);
   const passes = readUsage(prices, provider, usage);
-  if (passes !== null) return passes.map(consistent);
+  if (passes !== null) {
+    const read = passes.map(consistent);
+    return usage[UNFINISHED] === true ? unfinishedPasses(read) : read;
+  }
   throw invalid(
     'usage',
     `usage has no counts of tokens that the store knows, or one is negative or a string. It has ${shorten(Object.keys(usage).join(', '))}. Send the provider's own usage object, or input_tokens and output_tokens.`,
   );
+}
+
+/** Some proxies begin a stream with an input of 0. Then nothing is known. */
+function unfinishedPasses([own, ...others]: readonly ReadPass[]): ReadPass[] {
+  if (!own?.units['input_tokens']) return [];
+  return [{ ...own, units: { ...own.units, [UNFINISHED]: 1 } }, ...others];
 }
 
 function countedPass(fields: ReportFields): ReadPass[] {

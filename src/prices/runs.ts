@@ -19,6 +19,7 @@ import {
   type Estimate,
   type Sum,
 } from './sums.ts';
+import { isFinal } from './unfinished.ts';
 
 /** Read in the turn of the header: a late report moves the newest calls, and cooling packs fewer. */
 const CALLS_AT_ONCE = 1000;
@@ -74,11 +75,11 @@ export class Runs {
     const status = resultOf(usage)?.status;
     const failed = Number(status === 'failed' || status === 'lost');
     if (isRefused(usage)) return this.add({ ...emptyRun(model, stampMs), failed });
-    const nanos = isMeasured(usage) ? prices.nanosOf(model, call) : 0;
-    const estimate =
-      nanos === null
-        ? estimateOfUnpriced(prices.knownNanosOf(model, call))
-        : estimateOfCounted(call, model, prices);
+    const hasSize = isFinal(usage);
+    const nanos = hasSize ? prices.nanosOf(model, call) : 0;
+    let estimate: Estimate | undefined;
+    if (!hasSize) estimate = estimateOfUnmeasured(call, model, prices);
+    else if (nanos === null) estimate = estimateOfUnpriced(prices.knownNanosOf(model, call));
     this.add({
       model,
       oldestMs: stampMs,
@@ -91,18 +92,20 @@ export class Runs {
       output: usage.outputTokens,
       nanos: nanos ?? 0,
       unpriced: Number(nanos === null),
-      unmeasured: Number(!isMeasured(usage)),
+      unmeasured: Number(!hasSize),
       ...(estimate && { estimate }),
     });
   }
 }
 
-function estimateOfCounted(call: ModelCall, model: string, prices: Prices): Estimate | undefined {
+function estimateOfUnmeasured(call: ModelCall, model: string, prices: Prices) {
   const counted = asCounted(call.usage);
-  if (counted === undefined) return undefined;
-  // A program that times out leaves only the prompt to count.
-  const calls = Number(counted.outputTokens > 0);
-  return { ...estimateOf(prices.nanosOf(model, { ...call, usage: counted })), calls };
+  const known = { ...call, usage: counted ?? call.usage };
+  if (!isMeasured(known.usage)) return undefined;
+  // A program that times out leaves only the prompt to count, and an adapter counts no answer.
+  const calls = Number(counted !== undefined && counted.outputTokens > 0);
+  const nanos = prices.nanosOf(model, known);
+  return { ...estimateOf(nanos), calls, nanos: nanos ?? prices.knownNanosOf(model, known) };
 }
 
 function emptyRun(model: string, atMs: number): Run {

@@ -220,8 +220,8 @@ export class Bill {
 
   /** The amount that one record adds to `spent`. Without a price, it is only the known part. */
   async costOf(report: Usage, stampMs: number): Promise<{ nanos: number; isPriced: boolean }> {
-    const usage = isMeasured(report) ? report : asCounted(report);
-    if (usage === undefined) return { nanos: 0, isPriced: true };
+    const usage = asCounted(report) ?? report;
+    if (!isMeasured(usage)) return { nanos: 0, isPriced: true };
     const prices = await this.#loadPrices();
     const model = usage.details?.model ?? '';
     const call = { usage, stampMs, ttlSeconds: 0 };

@@ -21,6 +21,7 @@ import {
   addEstimate,
   estimateOf,
   estimateOfUnpriced,
+  isUnfinished,
   noCalls,
   type Sum,
 } from '../../prices/index.ts';
@@ -91,26 +92,32 @@ export class LedgerSums {
       const isSized = entry.sizeClass > 0 || hasCount(entry);
       const call = averageCall(day, entry);
       const nanos = isSized ? (entry.chargedNanos ?? this.#prices.nanosOf(model, call, calls)) : 0;
-      if (entry.sizeClass === 0) {
+      const knownNanos = nanos ?? this.#prices.knownNanosOf(model, call, calls);
+      if (entry.sizeClass > 0) addTokens(sum, entry);
+      if (entry.sizeClass === 0 || isUnfinished(entry.passes)) {
         sum.unmeasured = (sum.unmeasured ?? 0) + calls;
-        if (isSized) addEstimate(sum, estimateOf(nanos, calls));
-      } else {
-        sum.input += entry.inputTokens;
-        sum.cached += entry.cachedTokens;
-        sum.written += entry.cacheWriteTokens;
-        sum.output += entry.outputTokens;
-        sum.nanos += nanos ?? 0;
-        if (nanos === null) {
-          sum.unpriced += calls;
-          addEstimate(sum, estimateOfUnpriced(this.#prices.knownNanosOf(model, call, calls)));
-        }
-      }
+        if (isSized) addEstimate(sum, { ...estimateOf(nanos, calls), nanos: knownNanos });
+      } else if (nanos === null) {
+        sum.unpriced += calls;
+        addEstimate(sum, estimateOfUnpriced(knownNanos));
+      } else sum.nanos += nanos;
       if (nanos !== null) continue;
       if (model === '' || sum.unpricedModels.includes(model)) continue;
       sum.unpricedModels = sum.unpricedModels.concat(model);
     }
     return sum;
   }
+}
+
+/** The output of an unfinished entry may be the store's own count. Its passes have the provider's. */
+function addTokens(sum: Sum, entry: LedgerEntry): void {
+  sum.input += entry.inputTokens;
+  sum.cached += entry.cachedTokens;
+  sum.written += entry.cacheWriteTokens;
+  if (isUnfinished(entry.passes)) {
+    for (const { name, count } of entry.passes.flatMap(({ units }) => units))
+      if (name === 'output_tokens') sum.output += count;
+  } else sum.output += entry.outputTokens;
 }
 
 function overlaps({ since, until }: TimeRange, firstDay: number, endDay: number): boolean {

@@ -70,7 +70,7 @@ const BASE_RESULT = record({
 });
 /** `chargedNanos`: billionths of a dollar, if the upstream said what it charged. */
 const CHARGED_RESULT = withOptional(BASE_RESULT, 'chargedNanos', UINT);
-/** `counted`: the store's own count of a call without usage, for daily limits. Needs POSITION_FORMAT. */
+/** `counted`: the store's own count of a call without final usage, for daily limits. Needs POSITION_FORMAT. */
 const CALL_RESULT = withOptional(CHARGED_RESULT, 'counted', record({ inputTokens: UINT, outputTokens: UINT }), 1);
 export interface CallResult extends ValueOf<typeof CALL_RESULT> {}
 /** Needs LIFE_FORMAT. Texts are '' where the client does not say. */

@@ -5,6 +5,7 @@
 import { cloneExact } from '../../base/exact-json.ts';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
+import { asUnfinished } from '../../prices/index.ts';
 import type { Accumulator } from './protocol.ts';
 
 type Fields = Record<string, unknown>;
@@ -34,6 +35,8 @@ export class ChatAccumulator implements Accumulator {
   readonly #head: Fields = {};
   /** By their index. */
   readonly #choices = new Map<number, OpenChoice>();
+  /** Some servers tell the usage so far in each chunk. */
+  #hasRunningUsage = false;
 
   constructor(options: ChatOptions) {
     this.#options = options;
@@ -55,6 +58,7 @@ export class ChatAccumulator implements Accumulator {
       if (message && hasValue(ownFields(message))) choice.whole = ownFields(message);
       choice.finishReason ??= reason || null;
     }
+    if (usage) this.#hasRunningUsage = all.length > 0 && !this.isComplete;
     return all.length === 0 && usage && !this.#options.showsUsage ? null : chunk;
   }
 
@@ -63,7 +67,10 @@ export class ChatAccumulator implements Accumulator {
     const choices = indexes
       .toSorted((a, b) => a - b)
       .map((index) => ({ index, ...closed(this.#choices.get(index) ?? newChoice(), isComplete) }));
-    return { ...this.#head, object: 'chat.completion', choices };
+    const response = { ...this.#head, object: 'chat.completion', choices };
+    const { usage } = this.#head;
+    if (isComplete || !this.#hasRunningUsage || !isObject(usage)) return response;
+    return { ...response, usage: asUnfinished(usage) };
   }
 
   #choiceAt(index: number): OpenChoice {

@@ -4,6 +4,7 @@
  */
 import { cloneExact, parseExact } from '../../base/exact-json.ts';
 import { asObject, isObject, parseOr, type JsonObject } from '../../base/json.ts';
+import { asUnfinished } from '../../prices/index.ts';
 import type { Accumulator, ServerEvent } from './protocol.ts';
 
 type Fields = Record<string, unknown>;
@@ -46,7 +47,10 @@ export class MessageAccumulator implements Accumulator {
   response(isComplete: boolean): JsonObject {
     const blocks = [...this.#blocks.values()].map(closed);
     const content = isComplete ? blocks : blocks.filter(hasWords);
-    return { ...this.#head, content, usage: this.#usage };
+    // The output is counted only beside the reason to stop.
+    const isFinal = isComplete || this.isComplete;
+    const usage = isFinal || this.#usage === undefined ? this.#usage : asUnfinished(this.#usage);
+    return { ...this.#head, content, usage };
   }
 
   /** A call by Claude's own code comes whole in the start. */

@@ -253,7 +253,8 @@ function failedWithin(
   { hasOutput }: { hasOutput: boolean },
 ): Omit<Relayed, 'finish'> {
   const { usage } = response;
-  const isBilled = isObject(usage) && Object.values(usage).some((count) => Number(count) > 0);
+  const isCount = (value: unknown): boolean => value !== true && Number(value) > 0;
+  const isBilled = isObject(usage) && Object.values(usage).some(isCount);
   const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });
   return {
     outcome: { ...refused(error), response },

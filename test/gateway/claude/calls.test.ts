@@ -212,7 +212,10 @@ test('a broken stream ends in an error, and its text is stored without the unfin
   });
   await create(base, { messages: [user(text('Go on'))] }, () => [text('Done')]);
   assert.deepEqual(got()['messages'][1], assistant(text('I will ')));
-  assert.equal((await callsOf('broken'))[0]?.['input_tokens'], 360);
+  const { calls } = await get('broken/costs?include=usd');
+  assert.deepEqual([calls[0].input_tokens, calls[0].usd], [360, null]);
+  const { total } = (await call(`${url}/v1/costs?prefix=broken`)).json;
+  assert.partialDeepStrictEqual(total, { calls: 2, usd: null, unmeasured_calls: 1 });
 });
 
 test('answers that no request may have as they are do not spoil the next turn', async () => {

@@ -211,9 +211,23 @@ test('Messages: an error drops the counted input only before the first output', 
   assert.deepEqual([text(''), thought(''), text('a'), USE].map(usageAfter), [
     undefined,
     undefined,
-    usage,
-    usage,
+    { ...usage, unfinished: true },
+    { ...usage, unfinished: true },
   ]);
+});
+
+test('the usage of a broken stream is unfinished, unless it came with the end of the answer', () => {
+  const usage = { output_tokens: 2 };
+  const running = { ...choice({ delta: { content: 'a' } }), usage };
+  const end = { type: 'message_delta', delta: { stop_reason: 'end_turn' }, usage };
+  const streams = [
+    [after(messages, [start({ usage })]), { ...usage, unfinished: true }],
+    [after(messages, [start({ usage }), end]), usage],
+    [after(chat, [running]), { ...usage, unfinished: true }],
+    [after(chat, [running, { ...choice({ finish_reason: 'error' }), usage }]), usage],
+    [after(chat, [running, { choices: [], usage }]), usage],
+  ] as const;
+  for (const [stream, told] of streams) assert.deepEqual(stream.response(false)['usage'], told);
 });
 
 test('Messages: a fallback names the model, and a later null changes nothing', () => {
