@@ -125,12 +125,11 @@ function start(adapter: keyof typeof ADAPTERS, modelOf: Model) {
       await turn({ id, model: modelOf(at) as never, text, stop, onText, waitUntil, ...more });
       await Promise.all(works);
     },
-    /** `partial`: the dollars of a call that told only a part of its usage. */
-    async assertBill(calls: number, partial?: number): Promise<void> {
+    async assertBill(calls: number): Promise<void> {
       const ledger = (await (await fetch(`${URL}/${id}`)).json()) as (number | null)[];
       const { total } = await client.costs({ by: 'model', prefix: prefix + id });
-      const usd = ledger.reduce((sum: number, each) => sum + (each ?? partial ?? 0), 0);
-      const unmeasured = partial ? 0 : ledger.filter((each) => each === null).length;
+      const usd = ledger.reduce((sum: number, each) => sum + (each ?? 0), 0);
+      const unmeasured = ledger.filter((each) => each === null).length;
       assert.deepEqual(
         [ledger.length, total.calls, total.unmeasured_calls, total.priced_usd.toFixed(7)],
         [calls, calls, unmeasured, usd.toFixed(7)],
@@ -139,9 +138,6 @@ function start(adapter: keyof typeof ADAPTERS, modelOf: Model) {
     },
   };
 }
-
-/** Input, reads, writes for 5 minutes and for an hour, and one token of output. */
-const CLAUDE_START_USD = (900 * 3 + 4000 * 0.3 + 1000 * 3.75 + 2000 * 6 + 15) / 1e6;
 
 for (const adapter of ['answer()', 'Mastra'] as const) {
   for (const [name, model] of Object.entries(MODELS)) {
@@ -158,8 +154,7 @@ for (const adapter of ['answer()', 'Mastra'] as const) {
       await chat.ask('More', { id: `${chat.id}-other` });
       await chat.assertBill(4);
       await chat.ask('Endless');
-      const isTold = adapter === 'answer()' && name === 'Anthropic';
-      await chat.assertBill(5, isTold ? CLAUDE_START_USD : undefined);
+      await chat.assertBill(5);
     });
   }
 

@@ -11,6 +11,11 @@ export type Report = {
   readonly [Field in keyof Usage]?: (Field extends 'usage' ? object : Usage[Field]) | undefined;
 };
 
+/** Marks the counts of a stream that has not ended. The store keeps them, and gives them no price. */
+export function asUnfinished(usage: Report['usage']): Report['usage'] {
+  return usage && { ...usage, unfinished: true };
+}
+
 export interface UsageOptions {
   /** `false`: model calls are not reported to the costs of the context. */
   readonly reportUsage?: boolean | undefined;

@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { watchCalls } from '../../../sdk/src/adapters/ai-sdk/step-usage.ts';
+import { callsOf } from '../../../sdk/src/adapters/claude-agent-sdk/claude-calls.ts';
 import { KnownAnswers } from '../../../sdk/src/adapters/langchain/model-calls.ts';
+import { RunBill } from '../../../sdk/src/adapters/openai-agents/run-bill.ts';
 import { Reports } from '../../../sdk/src/adapters/usage.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 
@@ -88,6 +90,55 @@ test('calls whose server repeats one id are reported apart, also in later answer
     }
   }
   assert.deepEqual([ids[0], ids[4], new Set(ids.slice(0, 4)).size], ['same', 'same', 4]);
+});
+
+test('the AI SDK marks the usage of a call that is stopped or interrupted', () => {
+  const usages: unknown[] = [];
+  const calls = watchCalls('stops', ({ usage }) => usages.push(usage), true);
+  const providerMetadata = { anthropic: { usage: { input_tokens: 9 } } };
+  const end = (finishReason: string, usage: object) =>
+    calls.end({ content: [], finishReason, usage, provider: 'p' } as never);
+  const endings = [
+    () => calls.close(true),
+    () => end('interrupted', {}),
+    () => end('interrupted', { totalTokens: 10 }),
+    () => end('stop', { totalTokens: 10 }),
+  ];
+  for (const ending of endings) {
+    calls.start('p', 'm', undefined);
+    calls.see({ type: 'custom', kind: 'anthropic.message_start', providerMetadata });
+    ending();
+  }
+  const early = { input_tokens: 9, unfinished: true };
+  const whole = { totalTokens: 10 };
+  assert.deepEqual(usages, [early, early, { ...whole, unfinished: true }, whole]);
+});
+
+test("a transcript's call is unfinished until an entry has its reason to stop", () => {
+  const usage = { input_tokens: 9 };
+  const usageAfter = (...reasons: (string | null)[]) => {
+    const messages = reasons.map((stop_reason) => ({ id: 'a', stop_reason, usage }));
+    const added = messages.map((message) => ({
+      entry: { type: 'assistant', message },
+      version: 0,
+    }));
+    return callsOf(added, 's')[0]?.report.usage;
+  };
+  assert.deepEqual(usageAfter(null), { ...usage, unfinished: true });
+  assert.deepEqual(usageAfter(null, 'end_turn'), usage);
+});
+
+test("the Agents SDK's meter marks the usage so far of a stream that is left", async () => {
+  const sent = Promise.withResolvers<unknown>();
+  const event = { model: 'm', choices: [{ finish_reason: null }], usage: { prompt_tokens: 9 } };
+  const model = {
+    async *getStreamedResponse() {
+      yield { type: 'model', event };
+    },
+  };
+  const metered = new RunBill(clientOf(sent.resolve).context('c'), {}).meter(model as never, {});
+  for await (const _ of metered.getStreamedResponse({} as never)) break;
+  assert.partialDeepStrictEqual(await sent.promise, { usage: { unfinished: true } });
 });
 
 test("a report counts the provider's paid tools, but not those of MCP or the application", () => {

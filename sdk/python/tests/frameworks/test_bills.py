@@ -138,14 +138,12 @@ class Bills(unittest.IsolatedAsyncioTestCase):
         await self.assert_stopped(6, unmeasured=1)
         async with Agent(model).run_stream("Endless", capabilities=[second]) as stream:
             await stream.cancel()
-        # Claude and Gemini tell the usage so far.
-        is_silent = model.system not in ("anthropic", "google")
-        await self.assert_stopped(7, unmeasured=1 + is_silent)
+        await self.assert_stopped(7, unmeasured=2)
         with contextlib.suppress(Exception):
             async with Agent(model).run_stream("Endless", capabilities=[second]) as stream:
                 await self.http.delete(f"{self.url}/{self.name}")
                 await stream.get_output()
-        await self.assert_stopped(8, unmeasured=1 + 2 * is_silent)
+        await self.assert_stopped(8, unmeasured=3)
 
     def adk_models(self) -> Iterator[Any]:
         options = {"base_url": self.account("google")["base_url"]}

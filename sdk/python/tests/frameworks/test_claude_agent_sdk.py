@@ -59,6 +59,15 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
     async def test_it_passes_the_conformance_suite(self) -> None:
         await run_session_store_conformance(lambda: FastpacaSessionStore(self.client, prefix=f"{uuid.uuid4()}:"))
 
+    async def test_a_call_is_unmeasured_until_an_entry_has_its_reason_to_stop(self) -> None:
+        for reason, output, unmeasured in (None, 1, 1), ("end_turn", 9, 0):
+            entry = said(f"entry-{output}", "Hello", "assistant")
+            usage = {"input_tokens": 9, "output_tokens": output}
+            entry["message"] |= {"id": "a", "model": "claude-sonnet-4-6", "stop_reason": reason, "usage": usage}
+            await self.store.append(KEY, [entry])
+            total = (await self.client.costs(prefix=self.prefix))["total"]
+            self.assertEqual((total["calls"], total["input_tokens"], total["unmeasured_calls"]), (1, 9, unmeasured))
+
     async def test_sessions_have_their_context_and_are_listed_with_their_first_question(self) -> None:
         await FastpacaSessionStore(self.client).append(KEY, [said("a", "x " * 2**18), said("b", "x " * 2**17)])
         stored = await self.client.context("claude:p:main:s").get_tail()

@@ -150,11 +150,10 @@ class Bills(unittest.TestCase):
                 stream = model.stream("Endless", {"callbacks": [handler.usage_handler(self.config)]})
                 with contextlib.closing(stream):
                     first = next(stream)
-                # Gemini tells its usage in each chunk.
-                self.assert_billed(1, unmeasured=provider != "gemini")
+                self.assert_billed(1, unmeasured=1)
                 self.assertEqual(self.client.context(self.id_).info()["metadata"], {"user_id": "ada"})
                 agent(lambda _, first=first: {"messages": first}, self.saver()).invoke({"messages": "Hi"}, self.config)
-                self.assert_billed(1, unmeasured=provider != "gemini")
+                self.assert_billed(1, unmeasured=1)
 
     def test_an_answer_without_usage_is_unmeasured_and_the_applications_own_is_no_call(self) -> None:
         model = self.start("chat")

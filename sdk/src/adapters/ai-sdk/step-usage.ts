@@ -3,7 +3,7 @@ import type { LanguageModelCallEndEvent as CallEnd, ProviderMetadata } from 'ai'
 import { randomId } from '../../client/context.ts';
 import { hostedCallsIn, withHostedTools } from '../hosted-tools.ts';
 import { OUTPUT, providerOf, tierOf } from '../provider-packages.ts';
-import type { Report } from '../usage.ts';
+import { asUnfinished, type Report } from '../usage.ts';
 
 interface Part {
   readonly type: string;
@@ -36,7 +36,8 @@ export function watchCalls(context: string, send: (report: Report) => void, isWi
     if (OUTPUT.test(type)) state = 'answering';
     // Claude tells the input in advance.
     if (kind !== 'anthropic.message_start') return;
-    const { id, model, usage } = { ...providerMetadata?.['anthropic'] } as Report;
+    const { id, model, usage: early } = { ...providerMetadata?.['anthropic'] } as Report;
+    const usage = asUnfinished(early);
     call = { ...call, id: call.id ?? unusedId(context, id), model: model ?? call.model, usage };
   }
 
@@ -59,13 +60,15 @@ export function watchCalls(context: string, send: (report: Report) => void, isWi
     const hasSearched = content.some(
       (part) => part.type === 'source' || ('providerExecuted' in part && part.providerExecuted),
     );
+    const told = withHostedTools(usage, hostedCallsIn(content));
+    const counts = event.finishReason === 'interrupted' ? asUnfinished(told) : told;
     send({
       id: call.id || unusedId(context, event.responseId),
       provider: providerOf(event.provider, event.request?.url),
       model: event.modelId,
       // The package for Chat Completions drops the tier of the response.
       service_tier: tierOf(event.providerMetadata) ?? call.service_tier,
-      usage: usage.totalTokens ? withHostedTools(usage, hostedCallsIn(content)) : call.usage,
+      usage: usage.totalTokens ? counts : call.usage,
       calibrate: isWindow && !hasSearched && Boolean(usage.totalTokens),
     });
     [isWindow, state] = [false, 'closed'];

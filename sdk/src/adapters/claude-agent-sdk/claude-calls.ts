@@ -4,7 +4,7 @@ import type { Context } from '../../client/context.ts';
 import type { ContextInfo } from '../../client/types.ts';
 import { messageIdOf } from '../contexts.ts';
 import { ifExists } from '../history.ts';
-import type { Report } from '../usage.ts';
+import { asUnfinished, type Report } from '../usage.ts';
 
 /** A new entry, and the version before it. */
 type Added = { readonly entry: Readonly<Record<string, unknown>>; readonly version: number };
@@ -12,13 +12,14 @@ type Call = { readonly uuid: unknown; readonly report: Report };
 
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/;
 
-/** A call has an entry for each block, and the last has its final usage. */
+/** A call has an entry for each block, and the last has its final usage, unless it was stopped. */
 export function callsOf(added: readonly Added[], sessionId: string): Call[] {
   const calls = new Map<string, Call>();
   for (const { entry, version: before } of added) {
     const { type, uuid, timestamp, requestSessionId } = entry;
-    const message = (entry['message'] ?? {}) as Report;
-    const { model, usage } = message;
+    const message = (entry['message'] ?? {}) as Report & { readonly stop_reason?: unknown };
+    const { model } = message;
+    const usage = message.stop_reason === null ? asUnfinished(message.usage) : message.usage;
     const isCopy = 'forkedFrom' in entry || (requestSessionId ?? sessionId) !== sessionId;
     // The program's own notes, such as errors, have the form of answers.
     if (type !== 'assistant' || !usage || model === '<synthetic>' || isCopy) continue;

@@ -5,7 +5,7 @@
 import type { Model, ModelRequest, ModelResponse, RequestUsage, Usage } from '@openai/agents';
 import type { Context } from '../../client/context.ts';
 import { hostedItemsIn, withHostedTools } from '../hosted-tools.ts';
-import { Reports, type Report, type UsageOptions } from '../usage.ts';
+import { asUnfinished, Reports, type Report, type UsageOptions } from '../usage.ts';
 
 type Counts = Pick<RequestUsage, 'inputTokens' | 'outputTokens'> & { inputTokensDetails?: unknown };
 type Fields = ModelResponse['providerData'];
@@ -117,10 +117,13 @@ function reportOf({ id, usage, rawUsage, providerData }: Answer): Report {
   const told = providerData?.['model'] ? providerData : {};
   const raw = rawUsage?.['raw'] ?? rawUsage ?? told['usage'];
   const [details] = [usage?.inputTokensDetails].flat();
+  // Some servers tell the usage so far in each chunk.
+  const isRunning = told['choices']?.some?.((choice: Fields) => !choice?.['finish_reason']);
+  const ofChunk = isRunning ? asUnfinished(raw) : raw;
   return {
     id: id ?? told['id'],
     model: told['model'] ?? (providerData?.['response'] ?? providerData)?.modelId,
     service_tier: told['service_tier'],
-    usage: usage ? { ...usage, inputTokensDetails: details, raw } : raw,
+    usage: usage ? { ...usage, inputTokensDetails: details, raw } : ofChunk,
   };
 }

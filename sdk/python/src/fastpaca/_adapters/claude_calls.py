@@ -9,6 +9,7 @@ from typing import Any
 from .._client import AsyncClient
 from .._frameworks import find_message
 from .claude_entries import message_id_of
+from .usage import UNFINISHED
 
 Entry = Mapping[str, Any]
 Call = tuple[str, dict[str, Any]]
@@ -30,7 +31,11 @@ def calls_of(added: Sequence[tuple[Entry, int]], session_id: str) -> list[Call]:
             continue
         call_id = str(message.get("id") or entry.get("uuid") or f"version-{version}")
         report = calls[call_id][1] if call_id in calls else {"id": call_id, "version": version}
-        report.update(model=message.get("model"), usage=message["usage"], at=time if TIME.fullmatch(time) else None)
+        usage = message["usage"]
+        # The call goes on, or was stopped.
+        if isinstance(usage, dict) and message.get("stop_reason", "") is None:
+            usage = usage | UNFINISHED
+        report.update(model=message.get("model"), usage=usage, at=time if TIME.fullmatch(time) else None)
         calls[call_id] = str(entry.get("uuid")), report
     return list(calls.values())
 

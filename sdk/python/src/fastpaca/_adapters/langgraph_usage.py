@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from .._context import AsyncContext, api_settings
 from .._net import run
-from .usage import hosted_tools, price_modes, report_usage
+from .usage import UNFINISHED, hosted_tools, price_modes, report_usage
 
 KNOWN_MAX = 100_000
 """Answers that a saver remembers. The oldest are evicted."""
@@ -106,6 +106,10 @@ def _report_of(answer: AIMessage) -> dict[str, Any] | None:
         return None
     if provider in ("anthropic", "openai") and isinstance(raw, dict):
         usage["raw"] = raw
+    # These two count before the end of a stream.
+    is_early = isinstance(answer, AIMessageChunk) and provider in ("anthropic", "google_genai")
+    if usage and is_early and not (response.get("stop_reason") or response.get("finish_reason")):
+        usage |= UNFINISHED
     blocks = [block for block in answer.content if isinstance(block, dict)]
     named = ("server_tool_call", "server_tool_use")
     usage |= hosted_tools(block.get("name" if block.get("type") in named else "type") for block in blocks)

@@ -15,7 +15,7 @@ from pydantic_ai.models import ModelRequestContext
 from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
-from .usage import hosted_tools, price_modes, report_usage
+from .usage import UNFINISHED, hosted_tools, price_modes, report_usage
 
 M = TypeVar("M")
 
@@ -91,6 +91,8 @@ class Meter(AbstractCapability[Any]):
             details = call.provider_details or {}
             modes = price_modes(details)
             tools = hosted_tools(part.tool_name for part in call.parts if part.part_kind == "builtin-tool-call")
+            # A whole response that crosses a limit of the run is interrupted too.
+            ending = UNFINISHED if call.state in ("incomplete", "interrupted") and not call.finish_reason else {}
             with anyio.CancelScope(shield=True):
                 await report_usage(
                     self._billed,
@@ -98,7 +100,7 @@ class Meter(AbstractCapability[Any]):
                     provider=call.pricing_provider or url or call.provider_name,
                     model=call.model_name,
                     service_tier=details.get("service_tier"),
-                    usage=to_jsonable_python(call.usage) | modes | tools if call.usage.total_tokens else None,
+                    usage=to_jsonable_python(call.usage) | modes | tools | ending if call.usage.total_tokens else None,
                     version=self._window_version,
                     # Mocks report one token for any prompt.
                     calibrate=self._is_window and is_one_pass and call.usage.input_tokens > 1,
@@ -111,6 +113,8 @@ class Meter(AbstractCapability[Any]):
         call = ModelResponse([], model_name=model.model_name, provider_name=model.system, provider_url=model.base_url)
         if growth.total_tokens and self._owns_usage and not growth.requests:
             call.usage = growth
+            if isinstance(outcome, CancelledError):
+                call.state = "interrupted"
             return [call]
         if isinstance(outcome, CancelledError):
             # A stream is also cancelled if the provider refuses it. Only the end of the run tells a stop.

@@ -21,6 +21,8 @@ WAIT_MAX = 1.0
 REPEATS_MAX = 100
 """Reports that are repeated in the background; further failed ones are dropped."""
 CANCELLED = "its report was cancelled"
+UNFINISHED = {"unfinished": True}
+"""Marks the usage of a stream that has not ended. The store keeps its counts, and gives them no price."""
 
 # Each with its context. The event loop keeps only weak references to its tasks.
 _repeats: dict[object, AsyncContext] = {}
