@@ -213,7 +213,7 @@ test('a broken stream ends in an error, and its text is stored without the unfin
   await create(base, { messages: [user(text('Go on'))] }, () => [text('Done')]);
   assert.deepEqual(got()['messages'][1], assistant(text('I will ')));
   const { calls } = await get('broken/costs?include=usd');
-  assert.deepEqual([calls[0].input_tokens, calls[0].usd], [360, null]);
+  assert.partialDeepStrictEqual(calls, [{ input_tokens: 360, usd: null }]);
   const { total } = (await call(`${url}/v1/costs?prefix=broken`)).json;
   assert.partialDeepStrictEqual(total, { calls: 2, usd: null, unmeasured_calls: 1 });
 });
