@@ -38,8 +38,11 @@ const UNITS_OF_TOOLS = new Map([
 const KNOWN_ITERATIONS = ['message', 'compaction', 'advisor_message'];
 /** OpenAI charges a search for each of their calls, and does not count it. */
 const SEARCH_MODEL = /-search-(?:preview|api)/;
-/** Items of a response that OpenAI charges by a session or by another model's tokens. */
-const UNLISTED_ITEMS: readonly unknown[] = ['code_interpreter_call', 'image_generation_call'];
+/** Tools that a provider runs for a fee, by their name or the type of their item in a response. */
+const PAID_TOOL =
+  /^(?:web_search|x_search|file_search|code_interpreter|code_execution|image_generation)(?:_call)?$/;
+/** The items among them whose count the table can price. */
+const SEARCH_ITEMS: readonly unknown[] = ['web_search_call', 'file_search_call'];
 
 interface Call {
   readonly usage: JsonObject;
@@ -69,13 +72,14 @@ export function withExtras(units: Units, ofCall: Units): Units {
 /** The extras that `units`, the reading of the call's usage, does not show. */
 export function extrasOfCall({ usage, model, tier }: Call, units: Units): Units {
   const members = membersIn(usage);
-  const countsTools = members.some(({ parent }) => parent === 'server_tool_use');
+  const countsTools =
+    Boolean(units['web_searches']) || members.some(({ parent }) => parent === 'server_tool_use');
   const isUnlisted = (member: Member): boolean => {
-    if (typeof member.value === 'string') return isOtherMode(member, tier);
-    // An adapter's count of the hosted tools that it saw. The provider's own counts go first.
-    if (member.name === 'hosted_tool_requests' && (countsTools || units['web_searches']))
-      return false;
-    return isUnreadCount(member, units);
+    const { name, value } = member;
+    // Adapters add the tools that they saw: their names, else a count. The provider's counts go first.
+    if (name === 'called_tools') return !countsTools && PAID_TOOL.test(stringFrom(value));
+    if (name === 'hosted_tool_requests' && countsTools) return false;
+    return typeof value === 'string' ? isOtherMode(member, tier) : isUnreadCount(member, units);
   };
   const hasUnlisted = SEARCH_MODEL.test(model) || members.some(isUnlisted);
   return { ...(!STANDARD_MODE.test(tier) && { [TIER]: 1 }), ...(hasUnlisted && { [UNLISTED]: 1 }) };
@@ -134,7 +138,7 @@ export function usageOfResponse(response: JsonObject): JsonObject | null {
 
 function isUnlistedItem({ type, environment }: JsonObject): boolean {
   const isInContainer = asObject(environment)['type'] === 'container_reference';
-  return isInContainer || UNLISTED_ITEMS.includes(type);
+  return isInContainer || (PAID_TOOL.test(stringFrom(type)) && !SEARCH_ITEMS.includes(type));
 }
 
 function objectsIn(list: unknown): JsonObject[] {

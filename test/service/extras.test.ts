@@ -75,6 +75,10 @@ test('an unknown count of tokens or tools has no price, and other numbers are ig
     ['claude-opus-5', tools({ code_execution_requests: 0 }), 0.75],
     ['claude-opus-5', { ...TOKENS, iterations: [{ type: 'fallback_message', ...TOKENS }] }, null],
     ['gpt-5', { ...TOKENS, hosted_tool_requests: 1 }, null],
+    ['gpt-5', { ...TOKENS, called_tools: ['function_call', 'mcp_call', 'web_fetch'] }, 0.225],
+    ['gpt-5', { ...TOKENS, called_tools: ['mcp_call', 'web_search_call'] }, null],
+    ['claude-opus-5', { ...TOKENS, called_tools: ['code_execution'] }, null],
+    ['claude-opus-5', { ...tools({ web_search_requests: 2 }), called_tools: ['web_search'] }, 0.77],
     ['gpt-5', details({ cache_write_tokens_details: { ttl_30m_tokens: 9 } }), 0.225],
     ['gpt-5', details({ cache_write_tokens_details: { ttl_12h_tokens: 9 } }), null],
     ['gpt-5', details({ orchestration_input_tokens: 9 }), null],
@@ -95,6 +99,7 @@ test('the hosted tools of a response count, although its usage omits them', asyn
     [{ output, tool_usage, tools: [{ type: 'web_search_preview' }] }, null],
     [{ output: [{ type: 'file_search_call' }] }, 0.2275],
     [{ output: [{ type: 'image_generation_call' }] }, null],
+    [{ output: [{ type: 'x_search_call' }] }, null],
   ] as const;
   for (const [response, usd] of responses) {
     const usage = usageOfResponse({ ...response, usage: TOKENS });

@@ -128,7 +128,7 @@ test("a transcript's call is unfinished until an entry has its reason to stop", 
   assert.deepEqual(usageAfter(null, 'end_turn'), usage);
 });
 
-test("the Agents SDK's meter marks the usage so far of a stream that is left", async () => {
+test("the Agents SDK's meter marks the usage so far of a stream that ends early", async () => {
   const sent = Promise.withResolvers<unknown>();
   const event = { model: 'm', choices: [{ finish_reason: null }], usage: { prompt_tokens: 9 } };
   const model = {
@@ -137,11 +137,11 @@ test("the Agents SDK's meter marks the usage so far of a stream that is left", a
     },
   };
   const metered = new RunBill(clientOf(sent.resolve).context('c'), {}).meter(model as never, {});
-  for await (const _ of metered.getStreamedResponse({} as never)) break;
+  await Array.fromAsync(metered.getStreamedResponse({} as never));
   assert.partialDeepStrictEqual(await sent.promise, { usage: { unfinished: true } });
 });
 
-test("a report counts the provider's paid tools, but not those of MCP or the application", () => {
+test("a report names the provider's tools, or counts those that are not of MCP or the application", () => {
   const usages: unknown[] = [];
   const hosted = { type: 'tool-call', providerExecuted: true };
   const content = [hosted, { ...hosted, dynamic: true }, { type: 'tool-call' }];
@@ -159,6 +159,6 @@ test("a report counts the provider's paid tools, but not those of MCP or the app
   const [report] = new KnownAnswers().take(clientOf(() => undefined).context('c'), answer);
   assert.partialDeepStrictEqual(
     [...usages, report?.usage],
-    [{ hosted_tool_requests: 1 }, { hosted_tool_requests: 1 }],
+    [{ hosted_tool_requests: 1 }, { called_tools: ['web_search_call', 'mcp_call'] }],
   );
 });

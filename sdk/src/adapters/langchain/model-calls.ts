@@ -1,6 +1,6 @@
 /** The model calls that LangChain's messages tell of. Needs no package of LangChain. */
 import { randomId, type Context } from '../../client/context.ts';
-import { hostedItemsIn, withHostedTools } from '../hosted-tools.ts';
+import { calledToolsIn } from '../hosted-tools.ts';
 import type { Report } from '../usage.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -73,7 +73,7 @@ function reportOf(answer: Answer, id: string): Report {
     provider,
     model: textOf(response, ...MODEL) ?? textOf(more, 'model'),
     service_tier: textOf(response, 'service_tier'),
-    usage: withHostedTools(counts, hostedItemsIn(more?.['tool_outputs'])),
+    usage: { ...counts, ...calledToolsIn(more?.['tool_outputs']) },
     calibrate: false,
   };
 }

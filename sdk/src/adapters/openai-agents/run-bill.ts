@@ -4,7 +4,7 @@
  */
 import type { Model, ModelRequest, ModelResponse, RequestUsage, Usage } from '@openai/agents';
 import type { Context } from '../../client/context.ts';
-import { hostedItemsIn, withHostedTools } from '../hosted-tools.ts';
+import { calledToolsIn } from '../hosted-tools.ts';
 import { asUnfinished, Reports, type Report, type UsageOptions } from '../usage.ts';
 
 type Counts = Pick<RequestUsage, 'inputTokens' | 'outputTokens'> & { inputTokensDetails?: unknown };
@@ -84,17 +84,18 @@ export class RunBill {
 
   #begin(request: ModelRequest, names: Names) {
     let call: Report | undefined;
-    let hosted = 0;
+    let tools: object | undefined;
     const note = (answer: Answer): void => {
       const { usage } = answer;
       if (usage && metered.push(this.#context.id + keyOf(usage)) > METERED_MAX) metered.shift();
       const told = reportOf(answer);
-      hosted ||= hostedItemsIn(answer.providerData?.['output']);
+      const counts = told.usage ?? call?.usage;
+      tools = calledToolsIn(answer.providerData?.['output']) ?? tools;
       call = {
         id: told.id ?? call?.id,
         model: told.model ?? call?.model,
         service_tier: told.service_tier ?? call?.service_tier,
-        usage: withHostedTools(told.usage ?? call?.usage, hosted),
+        usage: counts && { ...counts, ...tools },
       };
     };
     const end = (): void => {

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from .._context import AsyncContext
-from .usage import hosted_tools, report_usage
+from .usage import called_tools, report_usage
 
 _metered: deque[tuple[str, int, int]] = deque(maxlen=10_000)
 """Context and counts of each call that a wrapped model has reported. A run's usage has no ids. A failed run never
@@ -100,7 +100,8 @@ class RunBill:
                     **(getattr(settings, "extra_body", None) or {}),
                 }
                 tier, model = told.get("service_tier") or asked.get("service_tier"), told.get("model") or model
-                tools = hosted_tools(getattr(item, "type", None) for item in told.get("output") or ())
+                kinds = (str(getattr(item, "type", "")) for item in told.get("output") or ())
+                tools = called_tools(kind for kind in kinds if kind.endswith("_call"))
                 names = {"provider": provider, "model": model, "service_tier": tier}
                 name = told.get("response_id") or told.get("id")
                 await self._send(usage, name, told.get("raw_usage"), tools, **names)

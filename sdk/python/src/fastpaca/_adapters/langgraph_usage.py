@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from .._context import AsyncContext, api_settings
 from .._net import run
-from .usage import UNFINISHED, hosted_tools, price_modes, report_usage
+from .usage import UNFINISHED, called_tools, price_modes, report_usage
 
 KNOWN_MAX = 100_000
 """Answers that a saver remembers. The oldest are evicted."""
@@ -112,7 +112,10 @@ def _report_of(answer: AIMessage) -> dict[str, Any] | None:
         usage |= UNFINISHED
     blocks = [block for block in answer.content if isinstance(block, dict)]
     named = ("server_tool_call", "server_tool_use")
-    usage |= hosted_tools(block.get("name" if block.get("type") in named else "type") for block in blocks)
+    tools = [block.get("name") for block in blocks if block.get("type") in named]
+    tools += [block["type"] for block in blocks if str(block.get("type")).endswith("_call")]
+    if usage:
+        usage |= called_tools(tools)
     return {"provider": provider, "model": model, "service_tier": response.get("service_tier"), "usage": usage}
 
 

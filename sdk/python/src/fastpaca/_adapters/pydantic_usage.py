@@ -15,7 +15,7 @@ from pydantic_ai.models import ModelRequestContext
 from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
-from .usage import UNFINISHED, hosted_tools, price_modes, report_usage
+from .usage import UNFINISHED, called_tools, price_modes, report_usage
 
 M = TypeVar("M")
 
@@ -90,7 +90,7 @@ class Meter(AbstractCapability[Any]):
             url = call.provider_url if call.provider_name in ("openai", "anthropic") else None
             details = call.provider_details or {}
             modes = price_modes(details)
-            tools = hosted_tools(part.tool_name for part in call.parts if part.part_kind == "builtin-tool-call")
+            tools = called_tools(part.tool_name for part in call.parts if part.part_kind == "builtin-tool-call")
             # A whole response that crosses a limit of the run is interrupted too.
             ending = UNFINISHED if call.state in ("incomplete", "interrupted") and not call.finish_reason else {}
             with anyio.CancelScope(shield=True):

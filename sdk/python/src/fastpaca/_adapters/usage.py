@@ -28,11 +28,10 @@ UNFINISHED = {"unfinished": True}
 _repeats: dict[object, AsyncContext] = {}
 
 
-def hosted_tools(kinds: Iterable[object]) -> dict[str, int]:
-    """The member of a usage that counts the tools which the provider ran for a fee. Most usage objects omit them."""
-    paid = ("web_search", "x_search", "file_search", "code_interpreter", "code_execution", "image_generation")
-    count = sum(str(kind).removesuffix("_call") in paid for kind in kinds)
-    return {"hosted_tool_requests": count} if count else {}
+def called_tools(names: Iterable[object]) -> dict[str, list[str]]:
+    """The member of a usage that names an answer's tools, which most omit. The store knows which have a fee."""
+    distinct = sorted({str(name) for name in names})
+    return {"called_tools": distinct} if distinct else {}
 
 
 def price_modes(fields: Mapping[str, Any]) -> dict[str, str]:
