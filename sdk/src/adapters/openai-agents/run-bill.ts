@@ -4,8 +4,8 @@
  */
 import type { Model, ModelRequest, ModelResponse, RequestUsage, Usage } from '@openai/agents';
 import type { Context } from '../../client/context.ts';
-import { hostedItemsIn, withHostedTools } from '../hosted-tools.ts';
-import { Reports, type Report, type UsageOptions } from '../usage.ts';
+import { calledToolsIn } from '../hosted-tools.ts';
+import { asUnfinished, Reports, type Report, type UsageOptions } from '../usage.ts';
 
 type Counts = Pick<RequestUsage, 'inputTokens' | 'outputTokens'> & { inputTokensDetails?: unknown };
 type Fields = ModelResponse['providerData'];
@@ -84,17 +84,18 @@ export class RunBill {
 
   #begin(request: ModelRequest, names: Names) {
     let call: Report | undefined;
-    let hosted = 0;
+    let tools: object | undefined;
     const note = (answer: Answer): void => {
       const { usage } = answer;
       if (usage && metered.push(this.#context.id + keyOf(usage)) > METERED_MAX) metered.shift();
       const told = reportOf(answer);
-      hosted ||= hostedItemsIn(answer.providerData?.['output']);
+      const counts = told.usage ?? call?.usage;
+      tools = calledToolsIn(answer.providerData?.['output']) ?? tools;
       call = {
         id: told.id ?? call?.id,
         model: told.model ?? call?.model,
         service_tier: told.service_tier ?? call?.service_tier,
-        usage: withHostedTools(told.usage ?? call?.usage, hosted),
+        usage: counts && { ...counts, ...tools },
       };
     };
     const end = (): void => {
@@ -117,10 +118,13 @@ function reportOf({ id, usage, rawUsage, providerData }: Answer): Report {
   const told = providerData?.['model'] ? providerData : {};
   const raw = rawUsage?.['raw'] ?? rawUsage ?? told['usage'];
   const [details] = [usage?.inputTokensDetails].flat();
+  // Some servers tell the usage so far in each chunk.
+  const isRunning = told['choices']?.some?.((choice: Fields) => !choice?.['finish_reason']);
+  const ofChunk = isRunning ? asUnfinished(raw) : raw;
   return {
     id: id ?? told['id'],
     model: told['model'] ?? (providerData?.['response'] ?? providerData)?.modelId,
     service_tier: told['service_tier'],
-    usage: usage ? { ...usage, inputTokensDetails: details, raw } : raw,
+    usage: usage ? { ...usage, inputTokensDetails: details, raw } : ofChunk,
   };
 }

@@ -21,16 +21,17 @@ WAIT_MAX = 1.0
 REPEATS_MAX = 100
 """Reports that are repeated in the background; further failed ones are dropped."""
 CANCELLED = "its report was cancelled"
+UNFINISHED = {"unfinished": True}
+"""Marks the usage of a stream that has not ended. The store keeps its counts, and gives them no price."""
 
 # Each with its context. The event loop keeps only weak references to its tasks.
 _repeats: dict[object, AsyncContext] = {}
 
 
-def hosted_tools(kinds: Iterable[object]) -> dict[str, int]:
-    """The member of a usage that counts the tools which the provider ran for a fee. Most usage objects omit them."""
-    paid = ("web_search", "x_search", "file_search", "code_interpreter", "code_execution", "image_generation")
-    count = sum(str(kind).removesuffix("_call") in paid for kind in kinds)
-    return {"hosted_tool_requests": count} if count else {}
+def called_tools(names: Iterable[object]) -> dict[str, list[str]]:
+    """The member of a usage that names an answer's tools, which most omit. The store knows which have a fee."""
+    distinct = sorted({str(name) for name in names})
+    return {"called_tools": distinct} if distinct else {}
 
 
 def price_modes(fields: Mapping[str, Any]) -> dict[str, str]:
