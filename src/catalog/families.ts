@@ -36,7 +36,7 @@ export async function eraseFamily(member: string, parts: FamilyParts): Promise<F
     return spared.has(id);
   };
   const filter = { prefix: storedId(tenant, ''), terms: [storedId(tenant, termOf(root))] };
-  const isInterim = !named.complete || first?.complete === false;
+  const isInterim = !named.complete || first?.complete === false || !isRootCovered;
   const others = await tenants.erase(tenant, filter, { spares, isInterim });
   if (others.contexts > spared.size) return 'purging';
   if (others.contexts > 0 || !isRootCovered) return 'uncovered';

@@ -41,11 +41,6 @@ export interface WindowFields {
   readonly cut?: true;
   /** `text`: of its recalled passages. */
   readonly recalled?: { readonly text?: string };
-  readonly segments: readonly {
-    readonly type: 'summary' | 'live';
-    readonly from_seq: number;
-    readonly to_seq: number;
-  }[];
   readonly used_tokens: number;
   readonly token_budget: number;
 }

@@ -16,6 +16,7 @@ import {
   listDrafts,
   mayHaveHadTerms,
   ownershipOf,
+  filterHashes,
   personHash,
   personTerm,
   retainedFields,
@@ -371,6 +372,15 @@ test('a write that began before the erasure of its person is refused', () => {
   assert.equal(store.send('', create({ user_id: 'ada' }), START), 'write_fenced');
   assert.equal(store.send('bob', create({}), START), 'ok');
   assert.equal(store.say('ada').shares(), 'part part none');
+});
+
+test('a repeated erasure replaces a fence that wrong clocks have set in the future', () => {
+  const store = fresh();
+  const hashes = filterHashes('', ['a', 'b']);
+  const fence = { type: 'fence', context: '', hashes, isFinal: true } as const;
+  const rows = [START + 3_600_000, START].map((atMs) => store.run(fence, atMs).writes[0]?.key);
+  assert.equal(new Set(rows).size, 1);
+  assert.notEqual(rows[0], undefined);
 });
 
 test('a write that the leader let in before the first fence is applied, so that the erasure finds it', () => {

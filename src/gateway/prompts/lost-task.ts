@@ -10,7 +10,6 @@
 import { withoutGuessedOutputs } from '../../contexts/index.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import type { WindowFields } from '../../service/index.ts';
 import { hasResults, isCompaction, userMessages } from './cut-request.ts';
 
 /** Minimum size of a message without text, because a linked screenshot has few bytes. */
@@ -28,12 +27,6 @@ export function losesTask(request: Messages, kept: Messages): boolean {
   const hasTask = ({ role, parts }: ItemMessage) =>
     speakerNamed(role) === 'user' && textsOf(parts).includes(task);
   return !kept.some(hasTask);
-}
-
-/** Whether a summary or a compaction stands for all that the window lacks, and so for the task. */
-export function isSummarised({ segments }: Pick<WindowFields, 'segments'>): boolean {
-  const [first, last] = [segments[0], segments.at(-1)];
-  return first?.type === 'summary' && last !== undefined && last.from_seq <= first.to_seq + 1;
 }
 
 /** The newest task's first text. Undefined without outputs, or if all messages resemble them. */

@@ -1,7 +1,7 @@
 /** The veto of a cut. Each case lists the user's messages, and how many of the newest a cut keeps. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isSummarised, losesTask } from '../../../src/gateway/prompts/lost-task.ts';
+import { losesTask } from '../../../src/gateway/prompts/lost-task.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { madeRequest } from '../turns/made-request.ts';
 import { messagesOf } from './words.ts';
@@ -55,12 +55,4 @@ test("a task before the provider's compaction vetoes no cut", () => {
   const [task, outputs] = [messagesOf('Qtask'), messagesOf('O1 A2 O2 A3 O3')];
   assert.ok(losesTask([...task, ...outputs], outputs.slice(2)));
   assert.ok(!losesTask([...task, compaction, ...outputs], [compaction, ...outputs.slice(2)]));
-});
-
-test('a summary stands for the task only if nothing has left after it', () => {
-  const summary = { type: 'summary', from_seq: 1, to_seq: 8 } as const;
-  const live = (from_seq: number, to_seq: number) => ({ type: 'live', from_seq, to_seq }) as const;
-  assert.ok(isSummarised({ segments: [summary, live(1, 1), live(9, 20)] }));
-  assert.ok(!isSummarised({ segments: [summary, live(9, 9), live(12, 20)] }));
-  assert.ok(!isSummarised({ segments: [live(1, 20)] }));
 });

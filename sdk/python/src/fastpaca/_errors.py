@@ -58,13 +58,13 @@ def _restore(message: str, facts: dict[str, Any]) -> FastpacaError:
 
 
 def is_erased(error: FastpacaError) -> bool:
-    """The write began before its user was erased. Sent again, it would store what was erased."""
+    """The write began before an erasure that covers it. Sent again, it would store what was erased."""
     return error.code == "conflict" and error.details.get("reason") == "erased"
 
 
 @contextmanager
 def ignore(*codes: str) -> Iterator[None]:
-    """Leaves the block if a call is refused with one of the codes, unless its user was erased."""
+    """Leaves the block if a call is refused with one of the codes, unless an erasure refused it."""
     try:
         yield
     except FastpacaError as error:

@@ -50,18 +50,21 @@ export function setFence(rows: Source, stampMs: number, command: CommandOf<'fenc
   const { hashes, isFinal } = command;
   // A write reads the buckets of all its hashes, so any will do. Many filters may share one hash.
   const buckets = hashes.map(bucketOf).map((key) => ({ key, fences: fencesIn(rows, key) }));
-  const [smallest] = buckets.toSorted((a, b) => a.fences.length - b.fences.length);
-  if (smallest === undefined) return refuse('invalid_command');
-  const kept = smallest.fences.filter(({ atMs }) => atMs > stampMs - KEPT_MS);
-  const others = kept.filter(
-    (fence) => fence.hashes.join() !== hashes.join() || fence.isFinal !== isFinal,
-  );
+  const isRepeated = (fence: { hashes: readonly number[] }) =>
+    fence.hashes.join() === hashes.join();
+  // A repeat replaces its fence, also one that wrong clocks have set in the future.
+  const bucket =
+    buckets.find(({ fences }) => fences.some(isRepeated)) ??
+    buckets.toSorted((a, b) => a.fences.length - b.fences.length)[0];
+  if (bucket === undefined) return refuse('invalid_command');
+  const kept = bucket.fences.filter(({ atMs }) => atMs > stampMs - KEPT_MS);
+  const others = kept.filter((fence) => !isRepeated(fence) || fence.isFinal !== isFinal);
   const fences = FENCES.encode([...others, { hashes, atMs: stampMs, isFinal }]);
   const newest = NEWEST.encode(Math.max(stampMs, newestFence(rows)));
   return {
     ...answer({ ok: true, type: 'fence' }),
     writes: [
-      { table: 'fence', context: '', key: smallest.key, value: fences },
+      { table: 'fence', context: '', key: bucket.key, value: fences },
       { table: 'fence', context: '', key: '', value: newest },
     ],
   };
