@@ -39,6 +39,8 @@ export interface WindowFields {
   readonly changed?: readonly number[];
   /** It lacks some of the conversation. */
   readonly cut?: true;
+  /** A summary or a compaction stands for all that it lacks. */
+  readonly summarised?: true;
   /** `text`: of its recalled passages. */
   readonly recalled?: { readonly text?: string };
   readonly used_tokens: number;

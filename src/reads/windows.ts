@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, hadVersion, isCut, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, hadVersion, isCut, isQuestion, isWholeWindow, listCuts, needsCompaction, newestDropped, projectView, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
@@ -25,8 +25,9 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const cacheKey = marks === null ? null : promptCacheKey(marks);
   const isWhole = recall === null && query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const wasCut = query.asSpelt === true && isCut({ rows, context: id, view, query });
+  const droppedTo = wasCut ? newestDropped({ rows, context: id, view, query }) : 0;
   const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks, dialect) : null;
-  if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, wasCut, cacheKey, dialect }), etag, notModified: false };
+  if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, wasCut, droppedTo, cacheKey, dialect }), etag, notModified: false };
   const projection = withPassages(projectView(rows, id, view, query), recall);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
@@ -36,7 +37,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
   const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
-  const content = contentOf(view, query, { ...text, ...projection, wasCut, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
+  const content = contentOf(view, query, { ...text, ...projection, wasCut, droppedTo, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
   if (isPresent) cache.keepAnswer(id, { ...content, etag });
   return { ...content, etag, notModified: false };
 }
@@ -72,12 +73,14 @@ function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
   return query.uiSteps === true && dialect.hasTemplate !== true ? { ...dialect, keepsUiSteps: true } : dialect;
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly wasCut: boolean; readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly wasCut: boolean; readonly droppedTo: number; readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
 
 function contentOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Pick<ReadResult, 'body' | 'fields'> {
   const used = usedTokens(shown.countedTokens, settings);
   const budget = query.budgetTokens ?? settings.tokenBudget;
   const { recalled, dialect, changed } = shown;
+  const [first] = shown.segments;
+  const isSummarised = shown.wasCut && !shown.truncated && first?.type === 'summary' && shown.droppedTo <= first.toSeq;
   const fields = {
     used_tokens: used,
     needs_compaction: needsCompaction(settings, window.tokens, settings),
@@ -92,6 +95,7 @@ function contentOf({ version, window, settings }: WindowView, query: WindowQuery
     ...(dialect.name !== 'none' && { dialect: dialect.name }),
     ...(dialect.keepsUiSteps === true && { ui_steps: true }),
     ...(query.asSpelt === true && (shown.wasCut || shown.truncated) && { cut: true as const }),
+    ...(isSummarised && { summarised: true as const }),
     ...(changed && { changed }),
     prompt_cache_key: shown.cacheKey ?? undefined,
     overhead_tokens: shown.overheadTokens ?? undefined,

@@ -61,9 +61,15 @@ export function mayLackMessages(read: WindowRead): boolean {
 }
 
 /** Whether the stored window has lost current messages, or steps or results of them. */
-export function isCut({ rows, context, view: { window, lastSeq, version } }: WindowRead): boolean {
+export function isCut(read: WindowRead): boolean {
+  return read.view.window.reduced !== undefined || newestDropped(read) > 0;
+}
+
+/** The seq of the newest current message that the stored window lacks; 0 if it has all. */
+export function newestDropped({ rows, context, view }: WindowRead): number {
+  const { window, lastSeq, version } = view;
   const current = new Removals(rows, context).current(1, lastSeq + 1, version);
-  return window.reduced !== undefined || minus(current, logRanges(window, lastSeq)).length > 0;
+  return (minus(current, logRanges(window, lastSeq)).at(-1) ?? 1) - 1;
 }
 
 export function newestQuestion({ rows, context, view }: WindowRead): Question | null {

@@ -13,7 +13,7 @@ import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
-import { isSummarised, losesTask } from './lost-task.ts';
+import { losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt } from './prompt.ts';
 
@@ -131,7 +131,7 @@ export class OwnPrompt extends Prompt {
   #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
-    const isCovered = cut.hasSummary && isSummarised(cut.window.fields);
+    const isCovered = cut.hasSummary && cut.window.fields.summarised === true;
     if (!isCovered && losesTask(protocol.messagesOf(body), cut.own)) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;

@@ -3,7 +3,7 @@ import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import type { Window } from '../protocols/protocol.ts';
-import { isSummarised, losesTask } from './lost-task.ts';
+import { losesTask } from './lost-task.ts';
 import { Prompt } from './prompt.ts';
 
 export class WindowPrompt extends Prompt {
@@ -36,7 +36,7 @@ export class WindowPrompt extends Prompt {
 
   /** Only a request with its history can stand in for the window. */
   #losesTask({ fields, messages }: Window): boolean {
-    if (!this.turn.hasHistory || fields.cut !== true || isSummarised(fields)) return false;
+    if (!this.turn.hasHistory || fields.cut !== true || fields.summarised === true) return false;
     const { protocol, body } = this.call;
     const shown = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
     return losesTask(protocol.messagesOf(body), shown);

@@ -105,10 +105,21 @@ rule("a summary stands for an agent's task", async (chat) => {
   const replacement = [{ role: 'user', parts: [{ type: 'text', text }] }];
   assert.equal((await call(`${context}/compact`, 'POST', { replacement })).status, 200);
 
-  await chat.ask([...texts, ...step(5)], 'Done', budget);
-  const got = gateway.model.seen.at(-1)?.text ?? '';
+  const gets = async (...steps: number[]) => {
+    const next = `Step ${5 + steps.length} of ${chat.name}`;
+    await chat.ask([...texts, ...steps.flatMap(step)], next, budget);
+    return gateway.model.seen.at(-1)?.text ?? '';
+  };
+  const got = await gets(5);
   assert.deepEqual(namesIn(got), ['OUT-5']);
   assert.ok(got.includes(text));
+
+  // The question of a failed call is taken back, and leaves a gap in the seqs.
+  const fail = (seen: Seen) => json(seen, { error: { message: 'Overloaded' } }, 500);
+  await chat.send([...texts, ...[5, 6].flatMap(step)], fail, budget);
+  assert.deepEqual(namesIn(await gets(5, 6)), ['OUT-5', 'OUT-6']);
+  // These push out messages that the summary does not cover.
+  assert.deepEqual(tasksIn(await gets(5, 6, 7, 8, 9, 10, 11, 12)), ['TASK-1']);
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
