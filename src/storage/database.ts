@@ -77,7 +77,8 @@ export class Database extends Level<Uint8Array, Uint8Array> {
     const open = [...this.#iterators];
     while (open.some((iterator) => this.#iterators.has(iterator))) await sleep(POLL_MS);
     // No key is in this range, so no table is rewritten.
-    await this.compactRange(Uint8Array.of(0), Uint8Array.of(0));
+    await super.compactRange(Uint8Array.of(0), Uint8Array.of(0));
+    await this.#emptyInfoLog();
   }
 }
 
