@@ -115,7 +115,7 @@ export function hasPricedCalls({ calls, unpriced_calls, unmeasured_calls }: Sum)
 
 export function unmeasuredText({ unmeasured_calls: calls }: Sum): string {
   return (
-    `Tokens and cost leave out ${counted(calls, 'unmeasured call')}: ` +
+    `The cost leaves out ${counted(calls, 'unmeasured call')}: ` +
     'the answer was stopped, or the provider sent no usage.'
   );
 }

@@ -147,8 +147,10 @@ export class CallMeter {
     const needsCount = this.#payer !== null && !outcome.isRefused && !isFinal(report);
     const inputTokens = report.inputTokens || this.#promptTokens;
     if (!needsCount || inputTokens === 0) return report;
-    const outputTokens = Math.max(report.outputTokens, answerTokens(response));
-    const counted = { inputTokens, outputTokens };
+    const seen = answerTokens(response);
+    // The provider's first count of output is a placeholder, and no sign that an answer was seen.
+    if (seen === 0 && report.inputTokens > 0) return report;
+    const counted = { inputTokens, outputTokens: Math.max(report.outputTokens, seen) };
     return withResult(report, { ...result, counted });
   }
 

@@ -244,3 +244,24 @@ test('a mapped object of nodes is a tree with its branches', async () => {
   const map = parseMap('messages=nodes,role=post.kind,text=post.body');
   await assert.rejects(read([{ nodes }], { map }), /--map names the field "post.body"/);
 });
+
+test('a call of Claude Code whose last entry has no reason to stop is unfinished', async (t) => {
+  const entry = (uuid: string, id: string, stop_reason: string | null) => {
+    const usage = { input_tokens: 9, output_tokens: 1 };
+    const message = { id, role: 'assistant', model: 'm', content: uuid, stop_reason, usage };
+    return { type: 'assistant', sessionId: 's', uuid, parentUuid: null, timestamp: TIME, message };
+  };
+  const entries = [
+    entry('a', 'ended', null),
+    entry('b', 'ended', 'end_turn'),
+    entry('c', 'stopped', null),
+  ];
+  const plan = new Plan({}, new Spool(16_384));
+  t.after(() => plan.close());
+  await readFile(save(fileText(entries), 'file'), plan, {});
+  const calls = [...plan.conversations()].flatMap((each) => [...each.calls.values()].flat());
+  assert.deepEqual(
+    calls.map(({ usage }) => usage['unfinished']),
+    [undefined, true],
+  );
+});

@@ -172,10 +172,10 @@ test('the section "Costs"', async (t) => {
 
     await browser.inOneView('#/costs?prefix=stop-', KEY, async (page) => {
       await page.getByText('leaves out 1 model call. No price is known for ours.').waitFor();
-      await page.getByText('leave out 2 unmeasured calls').waitFor();
+      await page.getByText('leaves out 2 unmeasured calls').waitFor();
       await page.getByRole('row', { name: 'stop-some at least $2.50 3' }).waitFor();
       await page.getByRole('row', { name: 'stop-all unmeasured 1' }).getByRole('link').click();
-      await page.getByText('leave out 1 unmeasured call:').waitFor();
+      await page.getByText('leaves out 1 unmeasured call:').waitFor();
       await page.getByRole('row', { name: 'gpt-5 Unmeasured – – – –' }).waitFor();
       assert.doesNotMatch(await page.getByRole('main').innerText(), /NaN|Cost of|No price/);
       await page.goto(page.url().replace('stop-all', 'stop-some'));
@@ -188,7 +188,7 @@ test('the section "Costs"', async (t) => {
       const args = ['costs', '--url', url, '--by', 'context', '--prefix', 'stop-', ...flags];
       const env = { FASTPACA_API_KEY: KEY };
       const { out, err } = await execute('cli/fastpaca.js', args, { cwd: '.', env });
-      assert.match(err, /no price for 1 call.*\n.*no token counts for 2 unmeasured calls/);
+      assert.match(err, /no price for 1 call.*\n.*no final token counts for 2 unmeasured calls/);
       return out;
     };
     assert.match(await print(), /stop-some .* ≥ 2.50\nstop-all .* unmeasured\nTotal .* ≥ 2.50/);

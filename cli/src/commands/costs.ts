@@ -158,7 +158,7 @@ function noteUnmeasured({ total, without_context: rest }: Bill): void {
   const calls = total.unmeasured_calls + (rest?.unmeasured_calls ?? 0);
   if (calls === 0) return;
   const cause = 'The answer was stopped, or the provider sent no usage';
-  note(`no token counts for ${counted(calls, 'unmeasured call')}. ${cause}`);
+  note(`no final token counts for ${counted(calls, 'unmeasured call')}. ${cause}`);
 }
 
 function csvLine(row: Row): string {

@@ -70,10 +70,17 @@ export function claudeCode(): Format {
         parent,
         time: readTime(timestamp, reading),
         message: isSaid ? message : null,
-        usage: usageIn(record['message']),
+        usage: usageOf(objectIn(record['message'])),
       });
     },
   };
+}
+
+/** The last entry of a call that was stopped has no reason to stop, and too few tokens of output. */
+function usageOf(message: Json): Entry['usage'] {
+  const call = usageIn(message);
+  if (call === undefined || message['stop_reason'] !== null) return call;
+  return { ...call, usage: { ...call.usage, unfinished: true } };
 }
 
 /** Other agents write such logs too, with the messages of their provider. */

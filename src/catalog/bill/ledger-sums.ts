@@ -96,7 +96,9 @@ export class LedgerSums {
       if (entry.sizeClass > 0) addTokens(sum, entry);
       if (entry.sizeClass === 0 || isUnfinished(entry.passes)) {
         sum.unmeasured = (sum.unmeasured ?? 0) + calls;
-        if (isSized) addEstimate(sum, { ...estimateOf(nanos, calls), nanos: knownNanos });
+        const seen = entry.outputTokens > toldOutput(entry) || entry.sizeClass === 0 ? calls : 0;
+        if (isSized)
+          addEstimate(sum, { ...estimateOf(nanos, calls), calls: seen, nanos: knownNanos });
       } else if (nanos === null) {
         sum.unpriced += calls;
         addEstimate(sum, estimateOfUnpriced(knownNanos));
@@ -109,15 +111,20 @@ export class LedgerSums {
   }
 }
 
-/** The output of an unfinished entry may be the store's own count. Its passes have the provider's. */
 function addTokens(sum: Sum, entry: LedgerEntry): void {
   sum.input += entry.inputTokens;
   sum.cached += entry.cachedTokens;
   sum.written += entry.cacheWriteTokens;
-  if (isUnfinished(entry.passes)) {
-    for (const { name, count } of entry.passes.flatMap(({ units }) => units))
-      if (name === 'output_tokens') sum.output += count;
-  } else sum.output += entry.outputTokens;
+  sum.output += toldOutput(entry);
+}
+
+/** The output of an unfinished entry may be the store's own count. Its passes have the provider's. */
+function toldOutput({ passes, outputTokens }: LedgerEntry): number {
+  if (!isUnfinished(passes)) return outputTokens;
+  const outputs = passes
+    .flatMap(({ units }) => units)
+    .filter(({ name }) => name === 'output_tokens');
+  return outputs.reduce((sum, { count }) => sum + count, 0);
 }
 
 function overlaps({ since, until }: TimeRange, firstDay: number, endDay: number): boolean {

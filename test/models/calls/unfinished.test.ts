@@ -36,10 +36,10 @@ const CALL = {
 const prices = await Prices.load(new Map());
 
 /** The store counts 50 tokens in its prompt, and 101 in its answer. */
-async function stopped(t: TestContext, usage: JsonObject): Promise<Usage> {
+async function stopped(t: TestContext, usage: JsonObject, words = 100): Promise<Usage> {
   const stream = messages.accumulator({}, {});
   stream.add({ type: 'message_start', message: { model: MODEL, usage } });
-  const content_block = { type: 'text', text: 'one '.repeat(100) };
+  const content_block = { type: 'text', text: 'one '.repeat(words) };
   stream.add({ type: 'content_block_start', index: 0, content_block });
   const { meter } = await prepareCall(t);
   meter.notePayer('', 'shop');
@@ -93,8 +93,15 @@ test("a start that counts no input leaves the store's own count", async (t) => {
   assert.partialDeepStrictEqual(run, { input: 0, output: 0, unmeasured: 1, estimate });
 });
 
-test("a limit counts an adapter's report of it as a call whose answer was not seen", async () => {
-  const run = runOf(await readReport({ id: 'a', usage: { ...USAGE, unfinished: true } }));
+test("a limit counts an adapter's report, and a stop before any text, as an unseen answer", async (t) => {
+  const adapters = await readReport({
+    id: 'a',
+    model: MODEL,
+    usage: { ...USAGE, unfinished: true },
+  });
   const estimate = { calls: 0, nanos: INPUT_NANOS + OUTPUT_TOKEN_NANOS };
-  assert.partialDeepStrictEqual(run, { input: 7000, nanos: 0, unmeasured: 1, estimate });
+  for (const report of [adapters, await stopped(t, USAGE, 0)]) {
+    for (const total of [runOf(report), await ledgerOf(report)])
+      assert.partialDeepStrictEqual(total, { input: 7000, nanos: 0, unmeasured: 1, estimate });
+  }
 });
