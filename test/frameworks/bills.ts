@@ -20,7 +20,6 @@ const URL = String(process.env['PROVIDERS_URL']);
 const client = createClient();
 const LLAMA = 'meta-llama/llama-3.3-70b-instruct';
 const lookup = { description: 'Looks.', inputSchema: z.object({}), execute: async () => 'Found' };
-const providerOptions = { openai: { serviceTier: 'flex' } } as const;
 Object.assign(globalThis, { AI_SDK_LOG_WARNINGS: false });
 
 /** `at(provider)` gives the options of a package. */
@@ -39,6 +38,11 @@ const MODELS = {
     return createOpenAI({ ...options, fetch: (_, init) => fetch(local, init) }).chat(LLAMA);
   },
 } satisfies Record<string, Model>;
+
+/** Llama has no price in this tier. */
+function flexFor({ modelId }: { modelId: string }) {
+  return { openai: modelId === LLAMA ? {} : { serviceTier: 'flex' as const } };
+}
 
 interface Turn {
   readonly id: string;
@@ -64,7 +68,7 @@ const ADAPTERS = {
         message: { id: crypto.randomUUID(), role: 'user', parts: [{ type: 'text', text }] },
         tools: text.includes('Look') ? { lookup: tool(lookup) } : {},
         stopWhen: stepCountIs(3),
-        providerOptions,
+        providerOptions: flexFor(model),
         abortSignal: stop.signal,
         waitUntil,
         onError: () => undefined,
@@ -91,7 +95,7 @@ const ADAPTERS = {
       });
       void new Mastra({ agents: { agent }, storage, logger: false });
       const memory = { resource: 'r', thread: id };
-      const options = { memory, providerOptions, abortSignal: stop.signal };
+      const options = { memory, providerOptions: flexFor(model), abortSignal: stop.signal };
       if (rest.isStreamed === false) return void (await agent.generate(text, options));
       const output = await agent.stream(text, options);
       for await (const { type } of output.fullStream) if (type === 'text-delta') onText();
