@@ -48,6 +48,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'archiver/people',
       'archiver/repair',
       'archiver/stray-node',
+      'archiver/upgrade',
       'archiver/upgrade-facts',
       'cli/archive',
       'cli/audit',
