@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, test } from 'node:test';
+import manifest from '../../package.json' with { type: 'json' };
 import { until } from '../support/processes.ts';
 import { RELEASES } from '../support/released.ts';
 import { ROOT } from '../support/programs.ts';
@@ -101,10 +102,8 @@ describe('Kubernetes', () => {
     const generated = await keys();
     await type(...documented(CHART_PAGE, 'Upgrade'));
     await type(...documented(CHART_PAGE, 'A pod is not ready'));
-    assert.match(
-      await type(...documented('docs/troubleshoot.md', 'Alerts')),
-      /context-store:0\.2\.0/,
-    );
+    const described = await type(...documented('docs/troubleshoot.md', 'Alerts'));
+    assert.ok(described.includes(`context-store:${manifest.version}`), described);
     assert.equal(await keys(), generated);
   });
 
@@ -150,7 +149,7 @@ describe('Kubernetes', () => {
     await type(...documented('docs/upgrade.md', 'Stop all nodes'));
     await rolledOut();
     const images = await type(`${KUBECTL} get pods --output 'jsonpath={..containers[0].image}'`);
-    assert.equal(images.match(/:0\.2\.0/g)?.length, 3);
+    assert.equal(images.split(`:${manifest.version}`).length - 1, 3);
     assert.deepEqual(await claimIds(), kept);
   });
 

@@ -87,6 +87,8 @@ test('erased content leaves Postgres', async (t) => {
     });
   const archived = async (rows: string, count: number) =>
     until(rows, async () => (await postgres.query(`SELECT FROM ${rows}`)).length === count);
+  // A node is ready before it has made its schema.
+  await archived(`pg_tables WHERE tablename = 'message_words'`, 1);
 
   for (const id of [...KINDS, 'stays']) {
     const word = id === 'stays' ? KEPT : GONE;

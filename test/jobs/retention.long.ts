@@ -163,7 +163,7 @@ test('days later, only sums and the ids that clients chose are left', async () =
     TABLES.map((name) => [tableRange(0, 0, name).gte[STATE_PREFIX_BYTES], name]),
   );
   const rows = keys.map((key) => String(byCode.get(key[STATE_PREFIX_BYTES])));
-  const ofGroups = ['ledger', 'newestImage', 'archiveState'];
+  const ofGroups = ['ledger', 'newestImage', 'archiveState', 'fence'];
   assert.deepEqual(
     rows.filter((table) => !ofGroups.includes(table)),
     ['header', 'header'],

@@ -112,7 +112,8 @@ describe('four nodes, three replicas of each group', () => {
     const { text } = await call(url);
     for (const name of ['fsync', 'commit', 'append']) assert.ok(Number(new RegExp(`^fastpaca_${name}_duration_ms_count (\\d+)$`, 'm').exec(text)?.[1]) > 10, name);
     const lines = text.split('\n').length;
-    assert.ok(lines < 600, `${lines} lines`);
+    // One series for each group would add 256.
+    assert.ok(lines < 750, `${lines} lines`);
     assert.match(text, /^nodejs_eventloop_lag_p99_seconds /m);
   });
 });

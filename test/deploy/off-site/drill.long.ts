@@ -235,7 +235,9 @@ test('a trial reads an earlier backup beside the running cluster, and changes no
   await writers.stop();
   assert.deepEqual(writers.totals().failures, []);
   await getBack('first');
-  const state = async () => [await readAll(), await postgres.query('TABLE fastpaca_archive')];
+  // The running cluster advances `step` all the time.
+  const claim = `SELECT to_jsonb(a) - 'step' AS claim FROM fastpaca_archive a`;
+  const state = async () => [await readAll(), await postgres.query(claim)];
   const untouched = await state();
   const report = await type(documented(PAGE, '--trial'), cluster.node(0).env);
   assert.match(report, /every message was read back.*archived +[1-9]/s);
