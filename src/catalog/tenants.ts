@@ -75,7 +75,7 @@ type Spares = (id: string) => boolean;
 
 interface ErasureOptions {
   readonly spares?: Spares;
-  /** The caller waits for more than these contexts, and will call again. No fence is set yet. */
+  /** The caller's erasure cannot end with this call, so it sets no fence. */
   readonly isInterim?: boolean;
 }
 

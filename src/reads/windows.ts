@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, hadVersion, isCut, isQuestion, isWholeWindow, listCuts, needsCompaction, newestDropped, projectView, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, droppedUpTo, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
@@ -24,10 +24,9 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const marks = provider === null || ttl === undefined ? null : { provider, ttl, context: id, model: view.settings.model };
   const cacheKey = marks === null ? null : promptCacheKey(marks);
   const isWhole = recall === null && query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
-  const wasCut = query.asSpelt === true && isCut({ rows, context: id, view, query });
-  const droppedTo = wasCut ? newestDropped({ rows, context: id, view, query }) : 0;
+  const droppedTo = query.asSpelt === true ? droppedUpTo({ rows, context: id, view, query }) : null;
   const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks, dialect) : null;
-  if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, wasCut, droppedTo, cacheKey, dialect }), etag, notModified: false };
+  if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, droppedTo, cacheKey, dialect }), etag, notModified: false };
   const projection = withPassages(projectView(rows, id, view, query), recall);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
@@ -37,7 +36,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
   const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
-  const content = contentOf(view, query, { ...text, ...projection, wasCut, droppedTo, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
+  const content = contentOf(view, query, { ...text, ...projection, droppedTo, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
   if (isPresent) cache.keepAnswer(id, { ...content, etag });
   return { ...content, etag, notModified: false };
 }
@@ -73,14 +72,14 @@ function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
   return query.uiSteps === true && dialect.hasTemplate !== true ? { ...dialect, keepsUiSteps: true } : dialect;
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly wasCut: boolean; readonly droppedTo: number; readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly droppedTo: number | null; readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
 
 function contentOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Pick<ReadResult, 'body' | 'fields'> {
   const used = usedTokens(shown.countedTokens, settings);
   const budget = query.budgetTokens ?? settings.tokenBudget;
-  const { recalled, dialect, changed } = shown;
+  const { recalled, dialect, changed, droppedTo } = shown;
   const [first] = shown.segments;
-  const isSummarised = shown.wasCut && !shown.truncated && first?.type === 'summary' && shown.droppedTo <= first.toSeq;
+  const isSummarised = droppedTo !== null && !shown.truncated && first?.type === 'summary' && droppedTo <= first.toSeq;
   const fields = {
     used_tokens: used,
     needs_compaction: needsCompaction(settings, window.tokens, settings),
@@ -94,7 +93,7 @@ function contentOf({ version, window, settings }: WindowView, query: WindowQuery
     ...(recalled && { recalled: { ...recalledJson(recalled), ...(query.asSpelt === true && { text: recalled.text }) } }),
     ...(dialect.name !== 'none' && { dialect: dialect.name }),
     ...(dialect.keepsUiSteps === true && { ui_steps: true }),
-    ...(query.asSpelt === true && (shown.wasCut || shown.truncated) && { cut: true as const }),
+    ...(query.asSpelt === true && (droppedTo !== null || shown.truncated) && { cut: true as const }),
     ...(isSummarised && { summarised: true as const }),
     ...(changed && { changed }),
     prompt_cache_key: shown.cacheKey ?? undefined,

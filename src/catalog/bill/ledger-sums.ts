@@ -96,9 +96,10 @@ export class LedgerSums {
       if (entry.sizeClass > 0) addTokens(sum, entry);
       if (entry.sizeClass === 0 || isUnfinished(entry.passes)) {
         sum.unmeasured = (sum.unmeasured ?? 0) + calls;
-        const seen = entry.outputTokens > toldOutput(entry) || entry.sizeClass === 0 ? calls : 0;
-        if (isSized)
-          addEstimate(sum, { ...estimateOf(nanos, calls), calls: seen, nanos: knownNanos });
+        // Only the store's own count of the output shows that it has seen the answers.
+        const wasSeen = entry.sizeClass === 0 || entry.outputTokens > toldOutput(entry);
+        const { unpriced } = estimateOf(nanos, calls);
+        if (isSized) addEstimate(sum, { calls: wasSeen ? calls : 0, nanos: knownNanos, unpriced });
       } else if (nanos === null) {
         sum.unpriced += calls;
         addEstimate(sum, estimateOfUnpriced(knownNanos));

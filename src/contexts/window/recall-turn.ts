@@ -57,19 +57,19 @@ function costWhenAsked({ rows, context, view }: WindowRead, { row }: Question): 
 
 /** False only if the read shows every current message whole. It reads no message. */
 export function mayLackMessages(read: WindowRead): boolean {
-  return !showsAllWhole(read) || isCut(read);
+  return !showsAllWhole(read) || droppedUpTo(read) !== null;
 }
 
-/** Whether the stored window has lost current messages, or steps or results of them. */
-export function isCut(read: WindowRead): boolean {
-  return read.view.window.reduced !== undefined || newestDropped(read) > 0;
-}
-
-/** The seq of the newest current message that the stored window lacks; 0 if it has all. */
-export function newestDropped({ rows, context, view }: WindowRead): number {
+/**
+ * The seq of the newest current message that the stored window has lost. 0 if it has lost only steps
+ * or results of its messages, and null if nothing.
+ */
+export function droppedUpTo({ rows, context, view }: WindowRead): number | null {
   const { window, lastSeq, version } = view;
   const current = new Removals(rows, context).current(1, lastSeq + 1, version);
-  return (minus(current, logRanges(window, lastSeq)).at(-1) ?? 1) - 1;
+  const droppedEnd = minus(current, logRanges(window, lastSeq)).at(-1);
+  if (droppedEnd !== undefined) return droppedEnd - 1;
+  return window.reduced === undefined ? null : 0;
 }
 
 export function newestQuestion({ rows, context, view }: WindowRead): Question | null {

@@ -253,6 +253,7 @@ function failedWithin(
   { hasOutput }: { hasOutput: boolean },
 ): Omit<Relayed, 'finish'> {
   const { usage } = response;
+  // The mark `unfinished` is true, and no count.
   const isCount = (value: unknown): boolean => value !== true && Number(value) > 0;
   const isBilled = isObject(usage) && Object.values(usage).some(isCount);
   const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });
