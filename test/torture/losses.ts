@@ -12,6 +12,11 @@ interface Message {
   readonly isErased: boolean;
 }
 
+interface Call {
+  readonly key: string;
+  readonly lastSeq: number;
+}
+
 interface Context {
   readonly id: string;
   readonly incarnation: number;
@@ -21,7 +26,7 @@ interface Context {
   readonly erasedImage: number;
   readonly messages: readonly Message[];
   readonly images: readonly number[];
-  readonly calls: readonly string[];
+  readonly calls: readonly Call[];
 }
 
 export type Tables = ReadonlyMap<string, Context>;
@@ -34,7 +39,8 @@ SELECT id, incarnation::float8, coalesce(version, 0)::float8 AS version, status 
       'isRemoved', replaced_at_version IS NOT NULL, 'isErased', role = '') ORDER BY seq), '[]')
     FROM messages WHERE context_id = c.id) AS messages,
   ARRAY(SELECT image::float8 FROM fastpaca_images WHERE context_id = c.id) AS images,
-  ARRAY(SELECT version || '.' || ordinal FROM model_calls WHERE context_id = c.id) AS calls
+  ARRAY(SELECT json_build_object('key', version || '.' || ordinal, 'lastSeq', last_seq)
+    FROM model_calls WHERE context_id = c.id) AS calls
 FROM contexts c`;
 
 const ABSENT = { version: 0, isPurged: false, erasedImage: 0, messages: [], images: [], calls: [] };
@@ -66,9 +72,7 @@ function* contextLosses(old: Context, now: Context): Generator<Difference> {
   if (now.isPurged) return;
   if (now.version < old.version) yield ['state lost', `version ${old.version}`];
   yield* messageLosses(old, now);
-  for (const call of mayBeCleared(old, now) ? [] : old.calls) {
-    if (!now.calls.includes(call)) yield ['call lost', `call ${call}`];
-  }
+  yield* callLosses(old, now);
   for (const image of old.images) {
     if (!now.images.includes(image)) yield ['image lost', `image ${image}`];
   }
@@ -77,10 +81,17 @@ function* contextLosses(old: Context, now: Context): Generator<Difference> {
   }
 }
 
-/** A purge that keeps the id erases all messages, and deletes their calls. */
-function mayBeCleared(old: Context, now: Context): boolean {
+/**
+ * A purge that keeps the id erases all messages so far, and deletes their calls. Later messages may
+ * reach Postgres before that erasure does.
+ */
+function* callLosses(old: Context, now: Context): Generator<Difference> {
   const erased = new Set(now.messages.filter(({ isErased }) => isErased).map(({ seq }) => seq));
-  return old.messages.every(({ seq }) => erased.has(seq));
+  const present = new Set(now.calls.map(({ key }) => key));
+  for (const { key, lastSeq } of old.calls) {
+    const mayBeCleared = old.messages.every(({ seq }) => seq > lastSeq || erased.has(seq));
+    if (!present.has(key) && !mayBeCleared) yield ['call lost', `call ${key}`];
+  }
 }
 
 function* messageLosses(old: Context, now: Context): Generator<Difference> {
