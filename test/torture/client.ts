@@ -44,7 +44,10 @@ export class Client {
     const headers = { 'fastpaca-tenant': this.tenant, ...(key && { 'idempotency-key': key }) };
     const what = `${method} ${path} of ${this.tenant} at ${node.name}`;
     const since = performance.now();
-    const asked = this.site.carriers.call(node.url + path, method, body, headers);
+    const asked = this.journal.track(
+      what,
+      this.site.carriers.call(node.url + path, method, body, headers),
+    );
     const answer = await asked.catch((error: Error) => String(error.cause ?? error));
     const result =
       typeof answer === 'string' ? answer : `${answer.status} by ${answer.carrier} ${answer.text}`;

@@ -182,20 +182,26 @@ export function faultsFor(nodeCount: number, kinds: Fault[]): Fault[] {
 export async function injectFaults(site: Site, kinds: Fault[], dice: Dice, isOver: () => boolean) {
   const { journal, phase } = site;
   let due: Fault[] = kinds.filter((kind) => kind === 'upgrade');
-  for (await journal.sleep(3000); !isOver(); await journal.sleep(dice.between(1500, 3500))) {
+  // It throws the dice once, however long it takes, so that timing cannot change the order.
+  const rest = async (): Promise<void> => {
+    await journal.sleep(dice.between(1500, 3500));
+    while (journal.isOverdue && !isOver()) await journal.sleep(500);
+  };
+  for (await journal.sleep(3000); !isOver(); await rest()) {
     const failovers = journal.faults.get('failover')?.count ?? 0;
     const needsMore = failovers > 0 && failovers < FAILOVERS_IN_A_ROW && journal.lacksLosses;
     if (due.length === 0)
       due = needsMore ? ['failover'] : kinds.filter((kind) => kind !== 'upgrade');
-    if (due.length === 0 || journal.isOverdue) continue;
+    if (due.length === 0) continue;
     const [kind, victim, ms] = [dice.pick(due), dice.pick(site.nodes), dice.between(2500, 4500)];
     due = due.filter((other) => other !== kind);
     phase.isCalm = false;
     journal.beginFault(kind);
     journal.note(`FAULT ${kind} at ${victim.name} for ${ms} ms`);
-    await INJECT[kind]({ ...site, victim, dice, last: () => journal.sleep(ms) });
+    const injected = INJECT[kind]({ ...site, victim, dice, last: () => journal.sleep(ms) });
+    await journal.track(`the fault ${kind} at ${victim.name}`, injected);
     const healed = performance.now();
-    await site.recovered();
+    await journal.track(`the recovery from ${kind} at ${victim.name}`, site.recovered());
     journal.measure('recovery', healed);
     journal.note('RECOVERED');
     phase.isCalm = true;

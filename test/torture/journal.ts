@@ -84,8 +84,16 @@ const OPTIONAL = new Set<Event>([
   'feed reports a restore',
   'feed waits for the upgrade',
 ]);
+export const REQUIRED = EVENTS.filter((event) => !OPTIONAL.has(event));
 export type Event = (typeof EVENTS)[number];
 export type Loss = (typeof LOSSES)[number];
+
+/** A wait, a request or a fault that has not ended. */
+interface Activity {
+  readonly what: string;
+  readonly since: number;
+  readonly state?: (() => string) | undefined;
+}
 
 const noFigures = () => ({ count: 0, append: 0, call: 0, turn: 0, recovery: 0 });
 
@@ -99,6 +107,7 @@ export class Journal {
   violation: string | null = null;
   readonly #file: string;
   readonly #waits = new Set<{ readonly since: number }>();
+  readonly #underWay = new Set<Activity>();
   /** Waits that have held up the faults. */
   readonly #overdue: string[] = [];
 
@@ -108,7 +117,7 @@ export class Journal {
 
   /** Operations and checks that have not occurred yet. */
   get missing(): Event[] {
-    return EVENTS.filter((event) => this.counts.get(event) === 0 && !OPTIONAL.has(event));
+    return REQUIRED.filter((event) => this.counts.get(event) === 0);
   }
 
   get hasSocketAnswered(): boolean {
@@ -160,7 +169,14 @@ export class Journal {
     this.ended.signal.throwIfAborted();
   }
 
-  /** `state` is shown after a timeout. */
+  /** A wait that times out names `work`, which may have held it up. */
+  track<T>(what: string, work: Promise<T>, state?: () => string): Promise<T> {
+    const activity = { what, since: performance.now(), state };
+    this.#underWay.add(activity);
+    return work.finally(() => this.#underWay.delete(activity));
+  }
+
+  /** `state` is shown after a timeout, of this wait or of another. */
   until(
     what: string,
     condition: () => boolean | Promise<boolean>,
@@ -168,17 +184,25 @@ export class Journal {
   ): Promise<void> {
     const wait = { since: performance.now() };
     this.#waits.add(wait);
-    const ended = until(
-      what,
-      () => this.sleep(0).then(condition),
-      PATIENCE_MS,
-      state && (async () => state()),
-    );
-    return ended.finally(() => {
+    const holds = () => this.sleep(0).then(condition);
+    const ended = until(what, holds, PATIENCE_MS, async () => this.#stalls());
+    return this.track(what, ended, state).finally(() => {
       this.#waits.delete(wait);
       const ms = Math.round(performance.now() - wait.since);
       if (ms > OVERDUE_MS) this.#overdue.push(`${what} (${Math.round(ms / 1000)} s)`);
     });
+  }
+
+  /** The first wait that times out is seldom the cause. */
+  #stalls(): string {
+    const now = performance.now();
+    return [...this.#underWay]
+      .filter(({ since }) => now - since > OVERDUE_MS)
+      .map(
+        ({ what, since, state }) =>
+          `${Math.round((now - since) / 1000)} s: ${what} ${state?.() ?? ''}`,
+      )
+      .join('\n');
   }
 
   report(): string {
