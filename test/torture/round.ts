@@ -22,6 +22,7 @@ import { AppProgram } from './gateway/app-program.ts';
 import { serveUsers } from './gateway/app-workload.ts';
 import { converse, STYLES } from './gateway/chat-workload.ts';
 import { Program } from './gateway/program.ts';
+import type { Event } from './journal.ts';
 import { LOST_TIME_STEPS, writeInLostTime } from './lost-time.ts';
 import { passagesIn } from './model.ts';
 import { createSite, type Site } from './site.ts';
@@ -32,8 +33,10 @@ const TENANTS = ['acme', 'globex'];
 /** A replica or disk that differs, is damaged or went back is rebuilt, which would hide it. */
 const DAMAGE = /^.*"type":"(state_mismatch|damage|set_aside|archive_incomplete)".*$/m;
 
-/** It goes on for up to `extraMinutes`, until every fault, operation and check has occurred. */
-type Round = { seed: number; minutes: number; faults: Fault[]; extraMinutes?: number };
+const EXTRA_MINUTES = 20;
+
+/** With `awaits`, it goes on for up to EXTRA_MINUTES, until these and every fault have occurred. */
+type Round = { seed: number; minutes: number; faults: Fault[]; awaits?: readonly Event[] };
 
 /** Reads at one node without retries, so that a node that is cut off is asked all the time. */
 async function read(node: NodeProcess, writer: Writer, dice: Dice): Promise<void> {
@@ -87,7 +90,7 @@ function followFeed(feed: FeedReader, writers: Writer[], isOver: () => boolean):
   return changeEveryWay(feed, isOver);
 }
 
-async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Round): Promise<void> {
+async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promise<void> {
   const { journal, nodes } = site;
   const main = faults.includes('upgrade') ? releasedServer(PREVIOUS_RELEASE) : undefined;
   for (const node of nodes) site.start(node, main);
@@ -116,9 +119,10 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
   };
   const end = performance.now() + minutes * 60_000;
   const isDue = (): boolean => {
-    const isOpen = journal.missing.some((event) => !/^(replica|listing|job)/.test(event));
+    const open = journal.missing.filter((event) => !/^(replica|listing|job)/.test(event));
+    const isOpen = open.some((event) => awaits?.includes(event));
     const isWhole = !isOpen && faults.every((kind) => journal.faults.has(kind));
-    return performance.now() > end + (isWhole ? 0 : extraMinutes * 60_000);
+    return performance.now() > end + (isWhole || !awaits ? 0 : EXTRA_MINUTES * 60_000);
   };
   const repeat = async (ms: number, step: (dice: Dice) => Promise<unknown>): Promise<void> => {
     for (const dice = newDice(); !isOver; await journal.sleep(ms)) await step(dice);

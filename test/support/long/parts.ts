@@ -11,7 +11,7 @@ interface Part {
 
 /** Every other file is in the part `core`, and in the fixed set. */
 const PARTS: Readonly<Record<string, Part>> = {
-  campaign: { files: ['torture/*'], fixed: ['torture/torture'] },
+  campaign: { files: ['torture/*'], fixed: ['torture/short-round'] },
   simulation: { files: ['raft/**/*'], fixed: [] },
   benchmarks: { files: ['bench/*'], fixed: ['bench/cost'] },
   install: { files: ['install/*', 'cli/package'], fixed: [] },
@@ -22,7 +22,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   },
   frameworks: {
     files: ['sdk/sdk', 'sdk/react', 'sdk/large-frameworks', 'sdk/runtimes'],
-    fixed: ['sdk/sdk'],
+    fixed: [],
   },
   programs: {
     files: [
@@ -37,6 +37,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   // They need only Node and Postgres, but many processes or much data.
   drills: {
     files: [
+      'access/audit',
       'admin/backup',
       'admin/backup-archive',
       'admin/backup-cold',
@@ -52,6 +53,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'archiver/upgrade-facts',
       'cli/archive',
       'cli/audit',
+      'cli/cli',
       'cli/cluster',
       'cli/import',
       'cli/import-again',
@@ -65,6 +67,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cluster/five',
       'cluster/membership',
       'cluster/new-nodes',
+      'cluster/older-releases',
       'cluster/routine',
       'cluster/slow-links',
       'cluster/versions',
@@ -78,7 +81,9 @@ const PARTS: Readonly<Record<string, Part>> = {
       'gateway/calls/bounds',
       'gateway/calls/odd-values',
       'gateway/omit/refusals',
+      'gateway/rules/families',
       'ingest/large-texts',
+      'jobs/cooling',
       'jobs/disk-pressure',
       'jobs/erase-person',
       'jobs/erasure-files',

@@ -13,7 +13,12 @@ const TIMES_FILE = join(import.meta.dirname, 'times.tsv');
 const UNRECORDED: Times = { seconds: 30, cpuSeconds: 30 };
 
 /** They take every core, or allow no call to fail. */
-const ALONE = matching(['torture/torture', 'raft/sim/sim', 'cluster/slow-links']);
+const ALONE = matching([
+  'torture/torture',
+  'torture/short-round',
+  'raft/sim/sim',
+  'cluster/slow-links',
+]);
 const STARTS_CLUSTER = /(\.start|\.create|start\w*Cluster)\(\s*[2-9]\b|'--cluster'/;
 /** Very large texts, and clusters that the pattern above does not find. */
 const DEMANDING = matching([

@@ -1,0 +1,15 @@
+/** The campaign in the fixed set: a node, the power, the network and Postgres fail once each. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Fault } from './faults.ts';
+import { runRound } from './round.ts';
+
+test('a round with four faults ends without a violation', async (t) => {
+  const faults: Fault[] = ['kill-answering', 'power-all', 'cut', 'failover'];
+  const round = { seed: 3, minutes: 0.5, faults, awaits: ['cold conversation returns' as const] };
+  const { journal, report } = await runRound(round, t.signal);
+  t.diagnostic(report);
+  assert.equal(journal.violation, null);
+  const absent = faults.filter((kind) => !journal.faults.has(kind));
+  assert.deepEqual(absent, []);
+});
