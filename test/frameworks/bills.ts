@@ -173,6 +173,14 @@ for (const adapter of ['answer()', 'Mastra'] as const) {
     await chat.assertBill(adapter === 'Mastra' ? 3 : 2);
   });
 
+  for (const name of ['Anthropic', 'Gemini'] as const) {
+    test(`${adapter} counts a stream of ${name} that closes early as unmeasured`, async () => {
+      const chat = start(adapter, MODELS[name]);
+      await chat.ask('Severed');
+      await chat.assertBill(1);
+    });
+  }
+
   test(`${adapter} counts a call that is stopped before its first word as unmeasured`, async () => {
     const stop = new AbortController();
     const chat = start(adapter, (at) => {

@@ -191,6 +191,16 @@ for (const [name, modelAt] of Object.entries(MODELS)) {
       await assertBilled(1);
     });
 
+    test('a stream that closes early is one unmeasured call', async () => {
+      for (const hasHandler of [true, false]) {
+        const { model, history, assertBilled } = start(modelAt, { model: 'gemini-2.5-flash' });
+        const chat = history();
+        const callbacks = hasHandler ? [chat.usageHandler()] : [];
+        await chat.addMessage(await joined(model.stream('Severed', { callbacks })));
+        await assertBilled(1);
+      }
+    });
+
     // Google's package leaves a rejection unhandled when its stream is stopped.
     if (name === 'Gemini') return;
     test('a stopped stream is one unmeasured call, also if its beginning is stored', async () => {

@@ -5,7 +5,8 @@
  * `/ACCOUNT/PROVIDER` is a base URL. `GET /ACCOUNT` lists genai-prices' price of each answer.
  * A request with tools gets a call of `lookup`, until it has a result. A word in a request
  * decides the rest: `Flaky` is refused every other time, `Refused` always, `Endless` never ends,
- * `Silent` gets no usage, and `Brief` writes no cache for an hour. `DELETE` breaks off endless answers.
+ * `Severed` closes its stream early, `Silent` gets no usage, and `Brief` writes no cache for an hour.
+ * `DELETE` breaks off endless answers.
  */
 import { calcPrice, extractUsage, findProvider } from '@pydantic/genai-prices';
 import {
@@ -128,14 +129,15 @@ function respond(seen: Seen): void {
   const { model = /models\/(.*):/.exec(path)?.[1], tools, stream } = JSON.parse(request);
   const isCall = tools?.length > 0 && !request.includes('Found');
   const isEndless = request.includes('Endless');
-  const hasUsage = !isEndless && !request.includes('Silent');
+  const isWhole = !isEndless && !request.includes('Severed');
+  const hasUsage = isWhole && !request.includes('Silent');
   const { flavor, write } = writerOf(path, provider);
   const [id, isBrief] = [`${++answers}`.padStart(24, '0'), request.includes('Brief')];
   const { body, events } = write({ id, model, isCall, hasUsage, isBrief });
   if (isEndless) endless.push(out);
   ledger.push(hasUsage ? (priceOf(provider, body, flavor) ?? -1) : null);
   if (!stream && !path.includes('streamGenerate')) return isEndless ? undefined : json(seen, body);
-  event(seen, ...(isEndless ? events.slice(0, -2) : events));
+  event(seen, ...(isWhole ? events : events.slice(0, -2)));
   if (!isEndless) out.end();
 }
 

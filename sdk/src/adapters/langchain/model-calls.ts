@@ -1,7 +1,7 @@
 /** The model calls that LangChain's messages tell of. Needs no package of LangChain. */
 import { randomId, type Context } from '../../client/context.ts';
 import { calledToolsIn } from '../hosted-tools.ts';
-import type { Report } from '../usage.ts';
+import { asUnfinished, type Report } from '../usage.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -67,15 +67,24 @@ function reportOf(answer: Answer, id: string): Report {
   const isRaw =
     provider === 'anthropic' ||
     (provider?.startsWith('open') && response?.usage?.['total_tokens'] === usage?.['total_tokens']);
-  const counts = { ...usage, raw: isRaw ? response?.usage : undefined };
+  const tools = calledToolsIn(more?.['tool_outputs']);
+  const counts = { ...usage, raw: isRaw ? response?.usage : undefined, ...tools };
   return {
     id,
     provider,
     model: textOf(response, ...MODEL) ?? textOf(more, 'model'),
     service_tier: textOf(response, 'service_tier'),
-    usage: { ...counts, ...calledToolsIn(more?.['tool_outputs']) },
+    usage: isPartialGemini(answer) ? asUnfinished(counts) : counts,
     calibrate: false,
   };
+}
+
+/** Gemini tells the usage so far in each chunk. */
+function isPartialGemini(answer: Answer): boolean {
+  const { usage_metadata: usage, response_metadata: response } = answer;
+  const isGemini = textOf(response, 'model_provider') === 'google-genai';
+  const hasEnded = textOf(response, 'finish_reason', 'finishReason') !== undefined;
+  return isGemini && usage !== undefined && 'tool_call_chunks' in answer && !hasEnded;
 }
 
 /** The first of these fields. Joining chunks repeats a text that several of them have. */

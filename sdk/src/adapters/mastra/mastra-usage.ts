@@ -5,7 +5,7 @@ import type { ProcessLLMResponseArgs } from '@mastra/core/processors';
 import type { LanguageModelUsage, ProviderMetadata } from '@mastra/core/stream';
 import { hostedCallsIn, withHostedTools } from '../hosted-tools.ts';
 import { OUTPUT, providerOf, tierOf } from '../provider-packages.ts';
-import { Reports, type Report, type UsageOptions } from '../usage.ts';
+import { asUnfinished, Reports, type Report, type UsageOptions } from '../usage.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
 
 export type WithUsageOptions = Pick<UsageOptions, 'waitUntil'>;
@@ -20,6 +20,7 @@ interface State {
 
 /** Payload of the last chunk of a call. */
 interface Finish {
+  stepResult?: { reason?: string };
   output?: { usage?: LanguageModelUsage };
   metadata?: { providerMetadata?: ProviderMetadata };
 }
@@ -67,19 +68,20 @@ export function usageProcessor(
 
 function reportOf({ chunks, model, ...response }: ProcessLLMResponseArgs): Report | undefined {
   const last = (type: string): unknown => chunks.findLast((chunk) => chunk.type === type)?.payload;
-  const { output, metadata } = (last('finish') ?? {}) as Finish;
+  const { stepResult, output, metadata } = (last('finish') ?? {}) as Finish;
   const isRefused = last('error') && !chunks.some(({ type }) => OUTPUT.test(type));
   if (response.fromCache || (isRefused && !output?.usage?.totalTokens)) return undefined;
   const { id, modelId } = (last('response-metadata') ?? {}) as { id?: string; modelId?: string };
   const request = response.request as { url?: string; body?: Report } | undefined;
   const usage = output?.usage && usageOf(output.usage, metadata?.providerMetadata?.['anthropic']);
   const parts = chunks.map(({ type, payload }) => ({ ...(payload as object), type }));
+  const told = withHostedTools(usage, hostedCallsIn(parts));
   return {
     id,
     provider: providerOf(model.provider, request?.url),
     model: modelId || model.modelId,
     service_tier: tierOf(metadata?.providerMetadata) ?? request?.body?.service_tier,
-    usage: withHostedTools(usage, hostedCallsIn(parts)),
+    usage: stepResult?.reason === 'interrupted' ? asUnfinished(told) : told,
   };
 }
 
