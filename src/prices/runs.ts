@@ -103,7 +103,7 @@ function estimateOfUnmeasured(call: ModelCall, model: string, prices: Prices) {
   const known = { ...call, usage: counted ?? call.usage };
   if (!isMeasured(known.usage)) return undefined;
   // A program that times out leaves only the prompt to count, and an adapter counts no answer.
-  const calls = Number(counted !== undefined && counted.outputTokens > 0);
+  const calls = Number(known.usage.outputTokens > call.usage.outputTokens);
   const nanos = prices.nanosOf(model, known);
   return { ...estimateOf(nanos), calls, nanos: nanos ?? prices.knownNanosOf(model, known) };
 }

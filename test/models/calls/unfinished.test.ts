@@ -105,3 +105,10 @@ test("a limit counts an adapter's report, and a stop before any text, as an unse
       assert.partialDeepStrictEqual(total, { input: 7000, nanos: 0, unmeasured: 1, estimate });
   }
 });
+
+test('a run and the ledger agree on a stream that has told more output than the store counts', async (t) => {
+  const report = await stopped(t, { ...USAGE, output_tokens: 120 });
+  const estimate = { calls: 0, nanos: INPUT_NANOS + 120 * OUTPUT_TOKEN_NANOS };
+  for (const total of [runOf(report), await ledgerOf(report)])
+    assert.partialDeepStrictEqual(total, { unmeasured: 1, estimate });
+});
