@@ -223,6 +223,15 @@ for (const [name, modelAt] of Object.entries(MODELS)) {
   });
 }
 
+test("Gemini's stream of events is billed, and is unmeasured if it closes early", async () => {
+  const { model, history, assertBilled } = start(MODELS.Gemini);
+  const handler = { ...history().usageHandler(), lc_prefer_chat_model_stream_events: true };
+  await model.invoke('Hi', { callbacks: [handler] });
+  await assertBilled(1);
+  await model.invoke('Severed', { callbacks: [handler] });
+  await assertBilled(2);
+});
+
 test('without the handler, Gemini is billed as the model of the settings', async () => {
   const { model, saver, config, assertBilled } = start(MODELS.Gemini, {
     model: 'gemini-2.5-flash',

@@ -80,11 +80,10 @@ function reportOf(answer: Answer, id: string): Report {
 }
 
 /** Gemini tells the usage so far in each chunk. */
-function isPartialGemini(answer: Answer): boolean {
-  const { usage_metadata: usage, response_metadata: response } = answer;
+function isPartialGemini({ usage_metadata: usage, response_metadata: response }: Answer): boolean {
   const isGemini = textOf(response, 'model_provider') === 'google-genai';
   const hasEnded = textOf(response, 'finish_reason', 'finishReason') !== undefined;
-  return isGemini && usage !== undefined && 'tool_call_chunks' in answer && !hasEnded;
+  return isGemini && usage !== undefined && !hasEnded;
 }
 
 /** The first of these fields. Joining chunks repeats a text that several of them have. */
