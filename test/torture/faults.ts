@@ -182,7 +182,7 @@ export function faultsFor(nodeCount: number, kinds: Fault[]): Fault[] {
 export async function injectFaults(site: Site, kinds: Fault[], dice: Dice, isOver: () => boolean) {
   const { journal, phase } = site;
   let due: Fault[] = kinds.filter((kind) => kind === 'upgrade');
-  // It throws the dice once, however long it takes, so that timing cannot change the order.
+  // It throws the dice once, however long it takes, so that the seed fixes the first turn.
   const rest = async (): Promise<void> => {
     await journal.sleep(dice.between(1500, 3500));
     while (journal.isOverdue && !isOver()) await journal.sleep(500);

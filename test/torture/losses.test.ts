@@ -34,3 +34,8 @@ test('a missing call is lost while a message before it is kept', () => {
     ['call lost', 'chat: call 2.1'],
   ]);
 });
+
+test('a missing call from before the first message is lost', () => {
+  const losses = lossesOf(tables(['kept'], [0]), tables(['kept'], []));
+  assert.deepEqual(losses, [['call lost', 'chat: call 0.1']]);
+});

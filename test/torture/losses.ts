@@ -89,7 +89,8 @@ function* callLosses(old: Context, now: Context): Generator<Difference> {
   const erased = new Set(now.messages.filter(({ isErased }) => isErased).map(({ seq }) => seq));
   const present = new Set(now.calls.map(({ key }) => key));
   for (const { key, lastSeq } of old.calls) {
-    const mayBeCleared = old.messages.every(({ seq }) => seq > lastSeq || erased.has(seq));
+    const seen = old.messages.filter(({ seq }) => seq <= Math.max(1, lastSeq));
+    const mayBeCleared = seen.every(({ seq }) => erased.has(seq));
     if (!present.has(key) && !mayBeCleared) yield ['call lost', `call ${key}`];
   }
 }
