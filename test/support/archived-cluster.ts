@@ -1,6 +1,6 @@
 import { after } from 'node:test';
 import { PostgresServer } from './postgres.ts';
-import { startCluster } from './processes.ts';
+import { startCluster, until } from './processes.ts';
 
 /** A cluster that archives to its own Postgres, until the file ends. Call it at the top level. */
 export async function startArchivedCluster(count: number, env: Record<string, string>) {
@@ -13,5 +13,8 @@ export async function startArchivedCluster(count: number, env: Record<string, st
     ...env,
   }).catch((error: unknown) => postgres.remove().then(() => Promise.reject(error)));
   after(() => postgres.remove());
+  // A node is ready before it has created the tables.
+  const tables = "SELECT WHERE to_regclass('current_messages') IS NOT NULL";
+  await until('the tables of the archive', async () => (await postgres.query(tables)).length > 0);
   return { cluster, postgres };
 }
