@@ -17,6 +17,7 @@ import {
   mayHaveHadTerms,
   ownershipOf,
   filterHashes,
+  storedTerms,
   personHash,
   personTerm,
   retainedFields,
@@ -376,11 +377,13 @@ test('a write that began before the erasure of its person is refused', () => {
 
 test('a repeated erasure replaces a fence that wrong clocks have set in the future', () => {
   const store = fresh();
-  const hashes = filterHashes('', ['a', 'b']);
+  const metadataText = json({ a: 1, b: 2 });
+  const hashes = filterHashes('', storedTerms('', { metadataText }));
   const fence = { type: 'fence', context: '', hashes, isFinal: true } as const;
-  const rows = [START + 3_600_000, START].map((atMs) => store.run(fence, atMs).writes[0]?.key);
-  assert.equal(new Set(rows).size, 1);
-  assert.notEqual(rows[0], undefined);
+  store.run(fence, START + 3_600_000);
+  assert.equal(store.send('', made.put({ metadataText }), START + 1), 'write_fenced');
+  store.run(fence, START);
+  assert.equal(store.send('', made.put({ metadataText }), START + 1), 'ok');
 });
 
 test('a write that the leader let in before the first fence is applied, so that the erasure finds it', () => {

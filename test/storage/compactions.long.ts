@@ -135,3 +135,13 @@ test('the store halts if a compaction does not fit, but not for the copy that on
   await compacted;
   assert.equal(db.isCompactingRange, false);
 });
+
+test('a flush, which copies no table, does not lower the limit of a halt', async (t) => {
+  const { volume, db, disk, write } = await open(t, 64 * MIB);
+  await write(24);
+  volume.freeBytes = 4 * MIB;
+  const flushed = db.flush();
+  disk.refresh();
+  assert.equal(disk.state, 'hard');
+  await flushed;
+});

@@ -97,6 +97,9 @@ test('a caller erases only its own members, and gets 403 while others are left',
   await as({}, `${reads(404, ...gone)}\n${reads(200, 'their-root', 'their-1')}`);
   for (const id of gone) await complete(id);
   await as(own, `${erase('mine-1', '403')}\n${erase('mine-2', '403')}`);
+  // The family of another root gets no fence.
+  const late = '{metadata: {root_context: their-root}} | fastpaca-retry-age: 5000';
+  await as({}, `PUT /contexts/their-late ${late} => 201`);
   await as({}, 'DELETE /contexts/their-1?purge=true => 202');
   await complete('their-1');
   await as(own, erase('mine-1', '204'));
