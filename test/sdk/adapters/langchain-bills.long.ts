@@ -225,7 +225,9 @@ for (const [name, modelAt] of Object.entries(MODELS)) {
 
 test("Gemini's stream of events is billed, and is unmeasured if it closes early", async () => {
   const { model, history, assertBilled } = start(MODELS.Gemini);
-  const handler = { ...history().usageHandler(), lc_prefer_chat_model_stream_events: true };
+  const handler = Object.assign(history().usageHandler(), {
+    lc_prefer_chat_model_stream_events: true,
+  });
   await model.invoke('Hi', { callbacks: [handler] });
   await assertBilled(1);
   await model.invoke('Severed', { callbacks: [handler] });

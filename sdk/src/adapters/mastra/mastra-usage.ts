@@ -81,8 +81,13 @@ function reportOf({ chunks, model, ...response }: ProcessLLMResponseArgs): Repor
     provider: providerOf(model.provider, request?.url),
     model: modelId || model.modelId,
     service_tier: tierOf(metadata?.providerMetadata) ?? request?.body?.service_tier,
-    usage: stepResult?.reason === 'interrupted' ? asUnfinished(told) : told,
+    usage: isInterrupted(stepResult) ? asUnfinished(told) : told,
   };
+}
+
+/** The stream has closed before the provider's last event. */
+function isInterrupted(result: Finish['stepResult']): boolean {
+  return result?.reason === 'interrupted';
 }
 
 /** Anthropic's package for the AI SDK 5 leaves the cache out of the input, as Anthropic does. */
