@@ -105,8 +105,11 @@ async function restore(writer: Writer, chat: Conversation): Promise<void> {
   for (const state of saved) chat.propose(state);
   await command(writer, 'restore', folder, '--tenant', tenant, '--context', chat.id);
   const { json } = await writer.send(['GET', chat.path], 200);
-  const restored = saved.findLast((state) => hasVersion(state, json['version']));
-  assert.ok(restored, `${chat.name} is restored at v${json['version']}, which it was not saved at`);
+  // The version alone does not tell the state: a summary may have skipped past all saved ones.
+  const restored = saved.findLast(
+    (state) => state.lastSeq === json['last_seq'] && hasVersion(state, json['version']),
+  );
+  assert.ok(restored, `${chat.name} is restored as it was never saved: ${JSON.stringify(json)}`);
   chat.propose({ ...restored, skipTo });
   chat.acknowledge();
   if (writer.feed?.isPresent) {
