@@ -41,8 +41,10 @@ async function push(redis: Redis, id: string, entries: string[]): Promise<void> 
 
 export async function open({ urls, workers, messageBytes }: Connection): Promise<Application> {
   const { createClient } = await loadPackage<{ createClient(options: object): Redis }>('redis');
+  // Building all workers' histories can hold the thread for longer than the default timeout.
+  const options = { url: urls[0], commandOptions: { timeout: undefined } };
   // WAIT blocks its connection, so each worker has one.
-  const connect = (): Promise<Redis> => createClient({ url: urls[0] }).connect();
+  const connect = (): Promise<Redis> => createClient(options).connect();
   const clients = await Promise.all(Array.from({ length: workers }, connect));
   const clientOf = (worker: number): Redis => clients[worker] ?? assert.fail('no connection');
   const workload = new Workload(messageBytes);
