@@ -75,7 +75,8 @@ export async function transportOf(command: Command, tenant: string | undefined):
 
 async function clientOptionsOf(command: Command): Promise<ClientOptions> {
   const { urls, apiKey, fetch } = await connectionOf(command);
-  return { baseUrl: urls, apiKey, fetch, onRetry: waiting.onRetry };
+  // Loading undici would cost most commands more than it saves.
+  return { baseUrl: urls, apiKey, fetch: fetch ?? globalThis.fetch, onRetry: waiting.onRetry };
 }
 
 export interface Session {

@@ -14,7 +14,6 @@ import { mountArchiveRoutes } from './routes/archive-routes.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
 import { auditCalls } from './hooks/audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './hooks/callers.ts';
-import { limitCarriedCalls } from './call-socket/call-sockets.ts';
 import { mountChangeRoutes } from './routes/change-routes.ts';
 import { Connections } from './connections.ts';
 import { mountConsole } from './routes/console-routes.ts';
@@ -67,7 +66,7 @@ interface ReceiveTimeouts {
 
 const TIMEOUTS: ReceiveTimeouts = { headersMs: 10_000, requestMs: 30_000 };
 const HEADER_BYTES_MAX = 16 * 1024;
-/** Streams, call sockets, and links between nodes. */
+/** Streams, and links between nodes. */
 const UPGRADES = ['websocket', PEER_PROTOCOL];
 
 /**
@@ -109,7 +108,6 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   // Before refusals, so that guesses count.
   limitRate(api, counter, config);
   authorizeCallers(api, callers);
-  limitCarriedCalls(api);
   keepToOwnUser(api, config.depthMax);
   if (deps.formats !== undefined) waitForFormat(api, deps.formats, { timeoutMs: config.requestTimeoutMs, skipsWait: (request) => answersUnstored(request, deps) });
   // No tenant can take all streams.

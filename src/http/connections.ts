@@ -18,8 +18,6 @@ const SILENT_MS = 250;
 const CLOSING_POLL_MS = 20;
 /** Some clients send an empty line after a request. It begins no further one (RFC 9112 §2.2). */
 const EMPTY_LINE_BYTES = 2;
-/** Call sockets are few, and their clients give them up after 30 s of silence. */
-const CARRIER_IDLE_MS = 72_000;
 /** Checks for overdue requests within one `headersTimeout`. */
 const CHECKS_PER_TIMEOUT = 10;
 /** Pipelined requests that may wait on a connection. It is closed after the last of them. */
@@ -49,13 +47,6 @@ interface ConnectionsOptions {
   readonly onAnswered?: (status: number) => void;
 }
 
-/** Takes the place of HTTP on a connection, and has several calls at once. */
-export interface Carrier {
-  readonly hasCalls: boolean;
-  /** Asks the client to send its further calls elsewhere. */
-  announceClose(): void;
-}
-
 interface Connection {
   /** All connections of its client, the least recently used first. */
   readonly ofClient: Set<Connection>;
@@ -78,13 +69,9 @@ interface Connection {
   isGuest: boolean;
   /** Now carries a stream or a peer link. */
   isUpgraded: boolean;
-  /** With one, the connection counts as one that speaks HTTP. */
-  carrier: Carrier | null;
 }
 
 export class Connections {
-  /** Since `announceClose`. */
-  isClosing = false;
   private readonly options: ConnectionsOptions;
   private server: Server | null = null;
   private readonly all = new Set<Connection>();
@@ -168,17 +155,6 @@ export class Connections {
     return true;
   }
 
-  /** An upgraded connection goes on with calls. It is bounded and closed like one that speaks HTTP. */
-  carry(socket: Socket, carrier: Carrier): void {
-    const connection = this.bySocket.get(socket);
-    if (connection === undefined) return;
-    connection.carrier = carrier;
-    connection.isUpgraded = false;
-    this.upgraded--;
-    socket.on('data', () => this.touch(connection));
-    socket.setTimeout(CARRIER_IDLE_MS, () => socket.destroy());
-  }
-
   /** Connections that speak HTTP. */
   get open(): number {
     return this.all.size - this.upgraded;
@@ -197,8 +173,6 @@ export class Connections {
   /** Adds `Connection: close` to every answer from now on, so that clients do not lose requests to closing sockets. */
   announceClose(): void {
     this.server?.prependListener('request', (_request, response) => response.setHeader('Connection', 'close'));
-    this.isClosing = true;
-    for (const { carrier } of this.all) carrier?.announceClose();
   }
 
   /** Closes connections without a request, and the others once they have none. */
@@ -250,7 +224,7 @@ export class Connections {
     this.hasAccepted = true;
     const client = networkOf(tcp.remoteAddress ?? '');
     const ofClient = this.clients.get(client) ?? new Set();
-    const connection: Connection = { ofClient, usedAt: ++this.uses, socket: tcp, sparedUntilMs: performance.now() + SILENT_MS, bytesBefore: isTls ? null : 0, receivingSinceMs: null, response: null, waiting: 0, dropped: 0, isGuest: !this.makeRoom(), isUpgraded: false, carrier: null };
+    const connection: Connection = { ofClient, usedAt: ++this.uses, socket: tcp, sparedUntilMs: performance.now() + SILENT_MS, bytesBefore: isTls ? null : 0, receivingSinceMs: null, response: null, waiting: 0, dropped: 0, isGuest: !this.makeRoom(), isUpgraded: false };
     const address = isTls ? addressOf(tcp) : null;
     this.all.add(connection);
     this.clients.set(client, ofClient.add(connection));
@@ -350,9 +324,9 @@ function endIfOverdue(connection: Connection, server: Server, nowMs: number): vo
 }
 
 /** The timeout for the part of a request that the client still owes; null if it owes none. */
-function receiveTimeout({ socket, bytesBefore, response, isUpgraded, carrier }: Connection, server: Server): number | null {
+function receiveTimeout({ socket, bytesBefore, response, isUpgraded }: Connection, server: Server): number | null {
   // The TLS handshake has a timeout of its own.
-  if (isUpgraded || carrier !== null || bytesBefore === null) return null;
+  if (isUpgraded || bytesBefore === null) return null;
   if (response === null) return server.headersTimeout;
   if (!response.req.complete) return server.requestTimeout;
   // Until the answer is written, the request may be unread and missing from `bytesBefore`.
@@ -370,8 +344,7 @@ function isWritten(response: ServerResponse | null): boolean {
 }
 
 /** Whether a request, an answer or a stream is under way. */
-function isInUse({ socket, bytesBefore, response, isUpgraded, carrier }: Connection): boolean {
-  if (carrier !== null) return carrier.hasCalls || socket.writableLength > 0;
+function isInUse({ socket, bytesBefore, response, isUpgraded }: Connection): boolean {
   const isReceiving = bytesBefore !== null && socket.bytesRead > bytesBefore + EMPTY_LINE_BYTES;
   return isUpgraded || isReceiving || !isWritten(response);
 }
@@ -389,8 +362,7 @@ function idleOf(ofClient: Set<Connection>): Connection | null {
 }
 
 /** Whether the node waits for the client: to send a request, to read the answer, or to disconnect. */
-function isIdle({ socket, response, isUpgraded, carrier }: Connection): boolean {
-  if (carrier !== null) return !carrier.hasCalls;
+function isIdle({ socket, response, isUpgraded }: Connection): boolean {
   if (isUpgraded) return socket.writableEnded;
   return response === null || response.writableEnded || !response.req.complete;
 }

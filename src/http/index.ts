@@ -1,6 +1,5 @@
 /** HTTP API: routes with their schemas, access checks and limits. Imports neither storage, Raft nor the cluster. */
 export { buildApp } from './app.ts';
-export { CALLS_PATH, CallSockets } from './call-socket/call-sockets.ts';
 export { connectionPlaces, Connections } from './connections.ts';
 export { Listener } from './listen.ts';
 export { buildPeerApp } from './peer-app.ts';

@@ -238,7 +238,7 @@ export class PeerDoor {
 }
 
 /** Answers an upgrade with a JSON reason, and closes the connection. */
-export function refuseUpgrade(socket: Duplex, status: 400 | 401 | 403 | 429, error: string, message: string): void {
+export function refuseUpgrade(socket: Duplex, status: 401 | 403, error: string, message: string): void {
   const body = JSON.stringify({ error, message });
   socket.end(
     `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\nConnection: close\r\nContent-Type: application/json\r\n` +

@@ -260,13 +260,6 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/access/tenant-ids.test.ts',
     test: 'a request names only contexts of its tenant',
   },
-  'trust-carried-host': {
-    source: 'src/http/call-socket/exchange.ts',
-    from: "this.headers['host'] =",
-    to: "this.headers['host'] ??=",
-    file: 'test/http/call-socket/carriers.test.ts',
-    test: 'over both carriers, a node without keys serves only its own names',
-  },
   'keep-public-key': {
     source: 'src/transport/channel.ts',
     from: 'this.#isFounded = true;',

@@ -2,32 +2,36 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import { after, describe, test } from 'node:test';
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type ServerResponse,
+} from 'node:http';
+import { after, describe, test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { runInNewContext } from 'node:vm';
-import { gzipSync } from 'node:zlib';
+import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib';
 import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
-import { loadUndici, quicken } from '../../sdk/src/client/quicken.ts';
-import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
+import { quicken } from '../../sdk/src/client/quicken.ts';
+import { createClient, type ClientOptions, type FastpacaError } from '../../sdk/src/index.ts';
 import { listen } from '../support/ports.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 const LONG = '€'.repeat(100_000);
-let seenOther = 0;
+const PACKERS = {
+  gzip: gzipSync,
+  'X-Gzip': gzipSync,
+  deflate: deflateSync,
+  br: brotliCompressSync,
+};
 const server = createServer((request, response) => {
   const { url, headers } = request;
   if (url?.includes('/stream')) return void server.emit('stream', request, response);
   if (url === '/v1/silent') return;
   if (url === '/v1/moved') response.writeHead(308, { location: '/v1/echo' }).end();
   else if (url === '/v1/headers') response.writeHead(200, JSON_TYPE).end(JSON.stringify(headers));
-  else if (url === '/v1/see-other')
-    response.writeHead(303, { location: `/v1/echo?${++seenOther}` }).end();
-  else if (url === '/v1/gzip')
-    response
-      .writeHead(200, { ...JSON_TYPE, 'content-encoding': 'gzip' })
-      .end(gzipSync(JSON.stringify(headers)));
   else if (url === '/v1/torn')
     response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
   else response.writeHead(200, JSON_TYPE).end(JSON.stringify({ ...headers, long: LONG }));
@@ -40,15 +44,19 @@ const get = (path: string, options: ClientOptions = {}, signal?: AbortSignal) =>
     signal,
   });
 
-await loadUndici();
-/** Only `fetch` sends this header. */
-const usedFetch = async (answer: Promise<Record<string, string>>) =>
-  'sec-fetch-mode' in (await answer);
+async function serve(t: TestContext, answer: RequestListener): Promise<string> {
+  const own = createServer(answer);
+  t.after(() => own.close().closeAllConnections());
+  return `http://127.0.0.1:${await listen(own)}`;
+}
 
-test('in Node.js a call goes through undici, with the headers that firewalls demand', async () => {
+/** Only `fetch` offers more than gzip. */
+const usedFetch = async (answer: Promise<Record<string, string>>) =>
+  (await answer)['accept-encoding'] !== 'gzip';
+
+test('in Node.js a call goes through undici, with the headers of fetch', async () => {
   const [direct, fetched] = [await get('/echo'), await get('/echo', { fetch })];
-  assert.deepEqual([direct['sec-fetch-mode'], fetched['sec-fetch-mode']], [undefined, 'cors']);
-  for (const name of ['user-agent', 'accept', 'long']) assert.equal(direct[name], fetched[name]);
+  assert.deepEqual(direct, { ...fetched, 'accept-encoding': 'gzip' });
 });
 
 test('a fetch that was passed or replaced gets every call, also of a tenant', async (t) => {
@@ -65,14 +73,17 @@ test('a fetch that was passed or replaced gets every call, also of a tenant', as
 
 test('a fetch from outside a sandbox gets every call', async (t) => {
   // It has the source of Node's own, as in Jest.
-  const foreign: typeof fetch = runInNewContext('(...all) => own(...all)', { own: fetch });
+  const foreign: typeof fetch = runInNewContext(
+    '(function fetch(...all) { return own(...all); })',
+    { own: fetch },
+  );
   const source = String(fetch);
   const { mock } = t.mock.method(Function.prototype, 'toString', () => source);
   const send = quicken(foreign);
   mock.restore();
   const deadline = { signal: t.signal, onAbort: null };
-  const attempt = { method: 'GET', headers: {}, body: null, deadline, mayShareConnection: true };
-  const answer = await send(`${baseUrl}/v1/headers`, attempt);
+  const attempt = { method: 'GET', headers: {}, body: null, deadline };
+  const answer = await (await send)(`${baseUrl}/v1/headers`, attempt);
   assert.equal(await usedFetch(answer.text().then(JSON.parse)), true);
 });
 
@@ -81,25 +92,21 @@ async function waysOfProgram(preload: string): Promise<boolean[]> {
   const code = `
     const { createClient } = await import('${import.meta.resolve('../../sdk/src/index.ts')}');
     const client = createClient({ baseUrl: '${baseUrl}' });
-    const usedFetch = async () => 'sec-fetch-mode' in (await client.request({ path: '/headers' }));
+    const usedFetch = async () => (await client.request({ path: '/headers' }))['accept-encoding'] !== 'gzip';
     const first = await usedFetch();
-    if (globalThis.isWrapped) await (await import('${import.meta.resolve('../../sdk/src/client/quicken.ts')}')).loadUndici();
-    else for (let calls = 0; calls < 10_000 && (await usedFetch()); ) calls++;
+    for (let calls = 2; calls < 1000; calls++) await usedFetch();
     console.log(JSON.stringify([first, await usedFetch()]));`;
   const flags = ['--import', `data:text/javascript,${preload}`, '--input-type=module', '-e', code];
   return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
 }
 
-test('a program begins with fetch, and takes undici once it is busy', async () => {
-  assert.deepEqual(await waysOfProgram(''), [true, false]);
+test('the first call of a program and its thousandth take the same way', async () => {
+  assert.deepEqual(await waysOfProgram(''), [false, false]);
 });
 
 test('a wrapper with the name of fetch keeps its calls, also if it is older than the client', async () => {
   const wrap = 'globalThis.fetch = function fetch(...all) { return own(...all); };';
-  assert.deepEqual(await waysOfProgram(`const own = fetch; globalThis.isWrapped = true; ${wrap}`), [
-    true,
-    true,
-  ]);
+  assert.deepEqual(await waysOfProgram(`const own = fetch; ${wrap}`), [true, true]);
 });
 
 for (const [name, way] of Object.entries({ fetch: { fetch }, undici: {} })) {
@@ -125,15 +132,55 @@ for (const [name, way] of Object.entries({ fetch: { fetch }, undici: {} })) {
       assert.equal((await call('/moved'))['long'], LONG);
     });
 
-    test('a write that is answered with 303 is sent once', async () => {
-      const before = seenOther;
-      const client = createClient({ baseUrl, retries: 0, ...way });
-      await Promise.allSettled([client.request({ method: 'POST', path: '/see-other', body: {} })]);
-      assert.equal(seenOther - before, 1);
+    for (const [status, next] of [
+      [302, 'GET'],
+      [303, 'GET'],
+      [307, 'POST'],
+    ] as const) {
+      test(`a write that is answered with ${status} is sent once, and followed by a ${next}`, async (t) => {
+        const seen: string[] = [];
+        const proxy = await serve(t, ({ method, url, headers }, response) => {
+          seen.push(`${method} ${url} ${headers.authorization}`);
+          if (url === '/next') response.writeHead(200, JSON_TYPE).end('1');
+          else response.writeHead(status, { location: '/next' }).end();
+        });
+        const client = createClient({ baseUrl: proxy, apiKey: 'k', retries: 0, ...way });
+        assert.equal(await client.request({ method: 'POST', path: '/first', body: {} }), 1);
+        assert.deepEqual(seen, ['POST /v1/first Bearer k', `${next} /next Bearer k`]);
+      });
+    }
+
+    test('a redirect takes no key to another origin', async (t) => {
+      const location = `${baseUrl}/v1/headers`;
+      const proxy = await serve(t, (_, response) => response.writeHead(307, { location }).end());
+      const seen = await call('/any', { baseUrl: proxy, apiKey: 'k', tenant: 'acme' });
+      assert.deepEqual([seen['authorization'], seen['fastpaca-tenant']], [undefined, 'acme']);
     });
 
-    test('a proxy may compress the answers', async () => {
-      assert.match((await call('/gzip'))['accept-encoding'] ?? '', /gzip/);
+    for (const [coding, pack] of Object.entries(PACKERS)) {
+      test(`a proxy may compress the answers with ${coding}`, async (t) => {
+        const headers = { ...JSON_TYPE, 'content-encoding': coding };
+        const packed = pack(JSON.stringify(LONG));
+        const proxy = await serve(t, (_, response) => response.writeHead(200, headers).end(packed));
+        assert.equal(await call('/any', { baseUrl: proxy }), LONG);
+      });
+    }
+
+    test('a repeated header has all its values', async (t) => {
+      const headers = { 'x-request-id': ['a', 'b'] };
+      const proxy = await serve(t, (_, response) => response.writeHead(400, headers).end());
+      await assert.rejects(call('/any', { baseUrl: proxy }), { requestId: 'a, b' });
+    });
+
+    test('a password in the address is refused', async () => {
+      const withPassword = baseUrl.replace('//', '//ada:secret@');
+      await assert.rejects(call('/echo', { baseUrl: withPassword }), /includes credentials/);
+    });
+
+    test("the cause of a broken connection is fetch's error", async (t) => {
+      const proxy = await serve(t, (request) => request.destroy());
+      const hasCause = ({ cause }: FastpacaError) => String(cause) === 'TypeError: fetch failed';
+      await assert.rejects(call('/any', { baseUrl: proxy }), hasCause);
     });
 
     test('an abort closes the connection', async () => {

@@ -44,7 +44,7 @@ export async function call(url: string, method = 'GET', body?: unknown, headers:
   return { status: response.status, headers: response.headers, text, json: parse(text) };
 }
 
-export function parse(text: string): Record<string, unknown> {
+function parse(text: string): Record<string, unknown> {
   try {
     const value: unknown = JSON.parse(text === '' ? '{}' : text);
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};

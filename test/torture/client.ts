@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Dice } from '../providers/simulation/dice.ts';
-import type { Answer, NodeProcess } from '../support/processes.ts';
+import { call, type Answer, type NodeProcess } from '../support/processes.ts';
 import { PATIENCE_MS, type Journal } from './journal.ts';
 import type { Site } from './site.ts';
 
@@ -44,13 +44,9 @@ export class Client {
     const headers = { 'fastpaca-tenant': this.tenant, ...(key && { 'idempotency-key': key }) };
     const what = `${method} ${path} of ${this.tenant} at ${node.name}`;
     const since = performance.now();
-    const asked = this.journal.track(
-      what,
-      this.site.carriers.call(node.url + path, method, body, headers),
-    );
+    const asked = this.journal.track(what, call(node.url + path, method, body, headers));
     const answer = await asked.catch((error: Error) => String(error.cause ?? error));
-    const result =
-      typeof answer === 'string' ? answer : `${answer.status} by ${answer.carrier} ${answer.text}`;
+    const result = typeof answer === 'string' ? answer : `${answer.status} ${answer.text}`;
     const sent = `${what} ${JSON.stringify(body ?? '').slice(0, 200)}`;
     const ms = Math.round(performance.now() - since);
     this.journal.note(`${sent} took ${ms} ms: ${result.slice(0, 400).replace(/[^ -~]/g, '')}`);

@@ -59,12 +59,6 @@ const FEED_CHECKS = [
   ...(['feed reports each write', 'feed reports each deletion', 'feed reports an expiry'] as const),
   ...(['feed reports a restore', 'feed waits for the upgrade', 'listing equals feed'] as const),
 ];
-const BY_SOCKET = ['append by socket', 'window by socket', 'tail by socket'] as const;
-const CARRIERS = [
-  ...(['append by HTTP', 'window by HTTP', 'tail by HTTP'] as const),
-  ...BY_SOCKET,
-  'call broken on a socket' as const,
-];
 /** Commits that a failover must have lost, or it has tested little. */
 const LOSSES = [
   ...(['message lost', 'message lost that was due for a trim', 'edit or removal lost'] as const),
@@ -77,10 +71,9 @@ const FAILOVER_COURSES = [
   ...(['failover called off'] as const),
 ];
 const FAILOVERS = [...FAILOVER_COURSES, ...LOSSES, 'failover repaired' as const];
-const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, CARRIERS, FAILOVERS, CHECKS, FEED_CHECKS].flat();
+const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, FAILOVERS, CHECKS, FEED_CHECKS].flat();
 const OPTIONAL = new Set<Event>([
   ...FAILOVER_COURSES,
-  'call broken on a socket',
   'feed reports a restore',
   'feed waits for the upgrade',
 ]);
@@ -118,10 +111,6 @@ export class Journal {
   /** Operations and checks that have not occurred yet. */
   get missing(): Event[] {
     return REQUIRED.filter((event) => this.counts.get(event) === 0);
-  }
-
-  get hasSocketAnswered(): boolean {
-    return BY_SOCKET.some((event) => this.counts.get(event) !== 0);
   }
 
   /** The failovers so far have not lost every kind of commit. */
@@ -221,7 +210,6 @@ export class Journal {
       [head, '|---|--:|--:|--:|--:|--:|', ...faults].join('\n'),
       [row('Operation', 'Done'), '|---|--:|', ...OPERATIONS.map(counted)].join('\n'),
       [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
-      [row('Carrier', 'Calls'), '|---|--:|', ...CARRIERS.map(counted)].join('\n'),
       [row('Failovers', 'Count'), '|---|--:|', ...FAILOVERS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
       [row('Feed', 'Count'), '|---|--:|', ...FEED_CHECKS.map(counted)].join('\n'),

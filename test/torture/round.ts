@@ -110,7 +110,7 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   );
   // All nodes append to these at once, without keys and retries.
   const contended = await createContexts(site.cluster.node(0).url, 'contended', 4);
-  const history = new History(contended, site.carriers.call);
+  const history = new History(contended);
   const contend = async ({ url }: NodeProcess, dice: Dice): Promise<void> => {
     await history.append(url, dice.pick(contended));
     await history.read(url, dice.pick(contended));
@@ -158,7 +158,6 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   await checkFiles(site);
   await awaitArchiveJobs(site);
   for (const { url } of nodes) await history.check(url);
-  assert.ok(journal.hasSocketAnswered, 'no call socket has answered a call');
   const hasReturned = !journal.missing.includes('cold conversation returns');
   assert.ok(hasReturned, 'no conversation has become cold and returned; is the round too short?');
 }

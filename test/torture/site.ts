@@ -6,7 +6,6 @@ import { Dice } from '../providers/simulation/dice.ts';
 import { buildFaultyDisk } from '../support/faulty-disk.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
 import { ArchiveRelay, Network } from '../support/relays.ts';
-import { Carriers } from './carriers.ts';
 import { Database } from './database.ts';
 import { Assistant } from './gateway/assistant.ts';
 import { Balancer } from './gateway/balancer.ts';
@@ -42,7 +41,6 @@ export async function createSite(count: number, seed: number) {
   const [network, archive] = [new Network(), new ArchiveRelay()];
   const journal = new Journal(`${dir}/history.log`);
   const markers = new Markers();
-  const carriers = new Carriers(journal, new Dice(seed + 2));
   const assistant = new Assistant(journal, markers, new Dice(seed + 1));
   const upstream = await serveUpstream(journal, assistant, new Dice(seed));
   await network.connect(nodes);
@@ -58,8 +56,6 @@ export async function createSite(count: number, seed: number) {
     stopped.delete(node);
     if (main === undefined) outdated.delete(node);
     else outdated.add(node);
-    // The previous release has no call sockets.
-    if (main === undefined) carriers.add(node);
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
     // The previous release does not know this setting.
     const grace = main === undefined && { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
@@ -70,10 +66,7 @@ export async function createSite(count: number, seed: number) {
   }
 
   async function stop(victims: readonly NodeProcess[], signal: NodeJS.Signals): Promise<void> {
-    for (const node of victims) {
-      stopped.add(node);
-      carriers.remove(node);
-    }
+    for (const node of victims) stopped.add(node);
     await Promise.all(victims.filter(({ running }) => running).map((node) => node.kill(signal)));
   }
 
@@ -103,5 +96,5 @@ export async function createSite(count: number, seed: number) {
   const phase = { isCalm: true, isFailoverNear: false };
   const parts = { cluster, nodes, database, disk, network, archive, journal, phase, outdated };
   const gateway = { assistant, balancer: new Balancer(nodes) };
-  return { ...parts, ...gateway, carriers, markers, start, stop, recovered, query, close };
+  return { ...parts, ...gateway, markers, start, stop, recovered, query, close };
 }

@@ -13,14 +13,14 @@ interface Source {
 }
 
 export class ArrivingBody implements BodyReader {
-  readonly #source: Source | undefined;
+  readonly #source: Source;
   readonly #chunks: Uint8Array[] = [];
   #unreadBytes = 0;
   #hasEnded = false;
   #failure: { readonly reason: unknown } | null = null;
   #wake: (() => void) | null = null;
 
-  constructor(source?: Source) {
+  constructor(source: Source) {
     this.#source = source;
   }
 
@@ -61,7 +61,7 @@ export class ArrivingBody implements BodyReader {
 
   async cancel(): Promise<void> {
     this.end();
-    this.#source?.cancel();
+    this.#source.cancel();
   }
 
   #more(): Promise<void> {
@@ -69,7 +69,7 @@ export class ArrivingBody implements BodyReader {
       const wasPaused = this.#unreadBytes > UNREAD_BYTES_MAX;
       this.#wake = resolve;
       this.#unreadBytes = 0;
-      if (wasPaused) this.#source?.resume();
+      if (wasPaused) this.#source.resume();
     });
   }
 }

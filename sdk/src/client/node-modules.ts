@@ -3,25 +3,16 @@
  * types. Loading this module fails unless undici 7 is installed.
  */
 
-export interface RawSocket {
-  cork(): void;
-  uncork(): void;
-  unref(): void;
-  destroy(): void;
-}
-
 /** The callbacks that the dispatchers of all supported versions of Node.js know. */
-export interface Handler {
+interface Handler {
   onConnect(abort: (reason: unknown) => void): void;
   onHeaders(status: number, headers: readonly Bytes[], resume: () => void, text: string): boolean;
   onData(chunk: Uint8Array): boolean;
   onComplete(trailers: unknown): void;
   onError(error: unknown): void;
-  onUpgrade?(status: number, headers: unknown, socket: RawSocket): void;
 }
 
-export interface Dispatcher {
-  readonly isMockActive?: boolean;
+interface Dispatcher {
   dispatch(options: object, handler: Handler): boolean;
 }
 
@@ -32,18 +23,14 @@ interface Bytes extends Uint8Array {
 interface Modules {
   undici: {
     getGlobalDispatcher(): Dispatcher;
-    WebSocket: new (url: string, options: { dispatcher: Dispatcher }) => WebSocket;
   };
   'undici/package.json': { version: string };
   'node:buffer': {
-    Buffer: { concat(chunks: readonly Uint8Array[]): Uint8Array; byteLength(text: string): number };
+    Buffer: { concat(chunks: readonly Uint8Array[]): Uint8Array };
   };
-  'node:diagnostics_channel': { hasSubscribers(name: string): boolean };
   'node:module': { createRequire(url: string): Require };
-  'node:timers': {
-    setImmediate(work: () => void): void;
-    setTimeout(work: () => void, ms: number): { unref(): void };
-  };
+  'node:stream': { Duplex: { toWeb(stream: object): ReadableWritablePair } };
+  'node:zlib': { createUnzip(): object; createBrotliDecompress(): object };
   'node:worker_threads': {
     Worker: new (
       code: string,
@@ -64,6 +51,6 @@ void new Headers();
 
 export const undici = require('undici');
 export const { Buffer } = require('node:buffer');
-export const { hasSubscribers } = require('node:diagnostics_channel');
-export const { setImmediate, setTimeout } = require('node:timers');
+export const { Duplex } = require('node:stream');
+export const zlib = require('node:zlib');
 export const { Worker } = require('node:worker_threads');

@@ -28,8 +28,6 @@ export interface Call extends CallNeeds {
   readonly creates?: 'this' | 'another';
   /** It changes nothing, whatever its method. */
   readonly isReadOnly?: true;
-  /** It belongs to a turn, and may come over a call socket. It never takes over its connection. */
-  readonly isCarried?: true;
 }
 
 /** A call with `:id` in its path is on that context. Any other must name its subject. */

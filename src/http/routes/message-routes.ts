@@ -51,7 +51,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.addHook('preClose', async () => exports.close());
 
   const appendMessages = operation({
-    call: { name: 'appendMessages', rights: ['append'], creates: 'this', isCarried: true },
+    call: { name: 'appendMessages', rights: ['append'], creates: 'this' },
     summary: 'Append one message or several',
     description: 'Answers once the entry is synced on a majority of its group. A list is appended completely or not at all.',
     params: CONTEXT,
@@ -96,7 +96,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   mountNamedMessages(api, deps, 'id');
 
   const getTail = operation({
-    call: { name: 'getTail', rights: ['read'], isCarried: true },
+    call: { name: 'getTail', rights: ['read'] },
     summary: 'Read the newest messages, oldest first',
     params: CONTEXT,
     query: { offset: { type: 'integer', minimum: 0, default: 0, description: 'Newest messages to skip.' }, ...LIMIT, ...ATTACHMENTS, ...FRESHNESS },

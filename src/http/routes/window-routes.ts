@@ -12,7 +12,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, config, clientOf } = deps;
 
   const getWindow = operation({
-    call: { name: 'getWindow', rights: ['read'], isCarried: true },
+    call: { name: 'getWindow', rights: ['read'] },
     summary: 'Read the LLM window: the messages to send to the model',
     description: 'With explain=true the answer explains the window instead, and with for also what that format leaves out. at_version excludes if_version.',
     params: CONTEXT,

@@ -59,7 +59,6 @@ describe('the packed client', () => {
     const dir = await mkdtemp(join(app, '../alone-'));
     await cp(join(app, 'node_modules/@fastpaca/client'), join(dir, 'client'), { recursive: true });
     const code = `
-      await (await import('./client/dist/client/quicken.js')).loadUndici();
       const { createClient } = await import('./client/dist/index.js');
       console.log((await createClient({ baseUrl: '${url}', apiKey: '${KEY}' }).context('alone').append({ role: 'user', content: 'Hi' })).seq);`;
     // The parent folder has the checkout's packages.
