@@ -19,7 +19,7 @@ import { ApiError } from '../base/errors.ts';
 import type { TopologyView } from './topology-view.ts';
 
 /** The command format of the previous release, at which a rolling upgrade begins. */
-export const SERVED_FORMAT_MIN = 8;
+export const SERVED_FORMAT_MIN = 9;
 const RETRY_MS = 20;
 
 interface FormatGateOptions {

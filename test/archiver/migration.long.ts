@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import pg, { type Client } from 'pg';
 import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
+import { searchesOver } from '../../archiver/pool.ts';
 import type { Queryable } from '../../archiver/postgres.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { CALL_FORMAT } from '../../src/contexts/index.ts';
@@ -19,7 +20,7 @@ import { openTables, sliceOf } from './tables.ts';
 
 type Archiver = typeof import('../../archiver/migrations.ts') &
   typeof import('../../archiver/writer.ts') & {
-    /** A released search opens its own connections. */
+    /** Before 0.3.0, a search opens its own connections. */
     ArchiveSearch: new (options: object) => ArchiveSearch;
   };
 
@@ -62,7 +63,15 @@ function sampleBatch(prefix: string): Parameters<Archiver['writeBatch']>[1] {
 /** All rows of the tables and views, and the answer of a search. */
 async function resultsOf(database: TestDatabase, client: Client, released?: Archiver) {
   const access = openAccess(database.url);
-  const options = { config: { postgresUrl: database.url }, log: new KeptLog(), random: () => 0.5 };
+  const { reads, writes } = access.pools;
+  const options = {
+    config: { postgresUrl: database.url },
+    pool: searchesOver(reads),
+    indexer: writes,
+    isUpToDate: async () => true,
+    log: new KeptLog(),
+    random: () => 0.5,
+  };
   const search = released === undefined ? access.search : new released.ArchiveSearch(options);
   try {
     search.index();
@@ -191,7 +200,7 @@ test('a message that is erased while the backfill reads it gets no facts', async
   assert.deepEqual(await database.query('TABLE fastpaca_tools'), []);
 });
 
-test('old words are folded in steps, by nodes that do not own the archive, while the previous release writes', async (t) => {
+test('old words are folded in steps, by nodes that do not own the archive, while 0.2.0 writes', async (t) => {
   const released = await archiverOf(BEFORE_FOLDING);
   const { database, client } = await openTables('c', released.prepareArchive);
   const options = { log: new KeptLog(), random: () => 0.5 };

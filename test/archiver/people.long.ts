@@ -169,8 +169,7 @@ test('the previous release refuses such a backup, and such a data directory', as
   const refusal = /the cluster uses \w+ format \d+, this program speaks up to/;
   const run = (args: string[], env = {}) => execute(program, args, { cwd: cluster.dir, env });
   assert.match((await run(['restore', folder, '--trial'])).err, refusal);
-  const { FASTPACA_ARCHIVE_GRACE_MS: _unknownToIt, ...env } = restored.env;
-  const { code, out, err } = await run(['start'], env);
+  const { code, out, err } = await run(['start'], restored.env);
   assert.notEqual(code, 0);
   assert.match(out + err, refusal);
 });

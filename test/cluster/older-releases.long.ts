@@ -57,7 +57,7 @@ async function waitsFor(node: NodeProcess, members: string): Promise<void> {
 }
 
 // The first release follows below, and test/service/upgrade.long.ts has the previous one.
-for (const release of [RELEASES[4], RELEASES[5], RELEASES[6], RELEASES[7]]) {
+for (const release of [RELEASES[4], RELEASES[5], RELEASES[6], RELEASES[7], RELEASES[8]]) {
   test(`a node of ${release} keeps its data, and stores the first writes as sent`, async (t) => {
     const node = (await startRelease(t, 1, releasedServer(release))).node(0);
     const stored = await read(node);

@@ -67,10 +67,10 @@ const anyEnding = fc.constantFrom<today.Command>(
 );
 
 // Replicas compare a hash of their writes, so even the order must be the same during an upgrade.
-for (const format of [5, 6, 7, 8] as const) {
+for (const format of [5, 6, 7, 8, 9] as const) {
   const release = RELEASES[format];
   it(`writes drafts, erasures and purges of format ${format} as ${release} does`, async () => {
-    const folder = checkOutRelease(['src/contexts', 'src/base'], release);
+    const folder = checkOutRelease(['src'], release);
     const released: typeof today = await import(`${folder}/src/contexts/index.ts`);
     const anyCall = anyUsage.map((report) => ({ ...report, type: 'model_call' as const }));
     const anyDraft = anyDraftCommand.map((command) =>
@@ -84,9 +84,10 @@ for (const format of [5, 6, 7, 8] as const) {
     const property = fc.property(commands, steps, (first, rest) => {
       const rows = Object.assign(new MemoryRows(), { format });
       for (const command of [put(), ...first, ...rest].map(asReleased)) {
-        const { reply, writes } = released.apply(rows, STAMP_MS, command, format);
+        const expected = released.apply(rows, STAMP_MS, command, format);
+        const writes = plainWrites(expected);
         const outcome = rows.run(command, STAMP_MS);
-        assert.deepEqual([outcome.reply, plainWrites(outcome)], [reply, writes]);
+        assert.deepEqual([outcome.reply, plainWrites(outcome)], [expected.reply, writes]);
       }
     });
     fc.assert(property, { numRuns: 100 });

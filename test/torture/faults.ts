@@ -175,9 +175,8 @@ export function faultsFor(nodeCount: number, kinds: Fault[]): Fault[] {
 }
 
 /**
- * Injects the upgrade first, then every other kind once in each turn, in the seed's order. So no
- * failover meets a node of the previous release, which has no grace. Before the next turn, it fails
- * over a few more times if some kind of commit has never been lost.
+ * Injects the upgrade first, then every other kind once in each turn, in the seed's order. Before
+ * the next turn, it fails over a few more times if some kind of commit has never been lost.
  */
 export async function injectFaults(site: Site, kinds: Fault[], dice: Dice, isOver: () => boolean) {
   const { journal, phase } = site;

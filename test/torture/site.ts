@@ -57,8 +57,7 @@ export async function createSite(count: number, seed: number) {
     if (main === undefined) outdated.delete(node);
     else outdated.add(node);
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
-    // The previous release does not know this setting.
-    const grace = main === undefined && { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
+    const grace = { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
     node.start({ ...model, ...grace, ...env }, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);

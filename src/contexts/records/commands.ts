@@ -319,7 +319,7 @@ const TYPES = Object.keys(COMMANDS);
 const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 
 /** The formats of commands that this version writes and reads. */
-export const COMMAND_FORMAT = 9;
+export const COMMAND_FORMAT = 10;
 export const COMMAND_FORMAT_MIN = 1;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;
