@@ -85,7 +85,7 @@ END $$`;
 /** As JSON escapes a character, without U+0000 and halves of pairs, which Postgres refuses. */
 const ESCAPE = String.raw`\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}|\\u(?!0000|[dD][89a-fA-F])[0-9a-fA-F]{4}`;
 /**
- * Migration 12: words are folded. Nodes of the previous release call the same functions, so they index and search alike.
+ * Migration 12: words are folded. Nodes of 0.2.0 call the same functions, so they index and search alike.
  * It reads and locks no table of messages: LIST_OUTDATED finds the words to be indexed again.
  */
 export const FOLDED_WORDS = String.raw`

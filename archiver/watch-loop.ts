@@ -77,7 +77,6 @@ export class WatchLoop {
 
   #isUnconfirmed(): boolean {
     const step = this.#options.watch.confirmedStep;
-    if (step === null) return false;
     if (step !== this.#confirmed?.step) this.#confirmed = { step, at: performance.now() };
     return performance.now() - this.#confirmed.at > UNCONFIRMED_MS;
   }

@@ -9,8 +9,6 @@
 import {
   ACKS_MAX,
   encodeCommand,
-  FLOOR_FORMAT,
-  KEEP_ALL,
   POSITION_FORMAT,
   type ArchiveAck,
   type ArchiveErasure,
@@ -22,7 +20,7 @@ import type { Watch } from './watch.ts';
 
 export interface WriterParts {
   readonly node: ArchiveGroups & { readonly tailKeep: number };
-  readonly cluster: Pick<ArchiveCluster, 'hasPositions' | 'now'>;
+  readonly cluster: Pick<ArchiveCluster, 'now'>;
   readonly watch: Pick<Watch, 'settledBefore' | 'hasSeen'>;
 }
 
@@ -42,8 +40,6 @@ export class GroupWriter {
   /** Of the last transaction that is known to have committed. */
   position: GroupPosition;
   readonly #parts: WriterParts;
-  /** False during an upgrade: it then proves only the archive's owner, and nothing leaves the nodes. */
-  readonly #hasPositions: boolean;
   /** Of the last transaction that was begun. */
   #count: number;
   #isRevoked = false;
@@ -55,7 +51,6 @@ export class GroupWriter {
     previous?: GroupWriter,
   ) {
     this.#parts = parts;
-    this.#hasPositions = parts.cluster.hasPositions();
     this.group = start.group;
     this.term = start.term;
     this.position = start.position;
@@ -65,18 +60,15 @@ export class GroupWriter {
   }
 
   get isLive(): boolean {
-    const { node, cluster } = this.#parts;
-    if (this.#isRevoked || cluster.hasPositions() !== this.#hasPositions) return false;
-    return node.termLed(this.group) === this.term;
+    return !this.#isRevoked && this.#parts.node.termLed(this.group) === this.term;
   }
 
   revoke(): void {
     this.#isRevoked = true;
   }
 
-  /** The move of the next transaction. Null during an upgrade. */
-  nextMove(repairAfter = this.repair): GroupMove | null {
-    if (!this.#hasPositions) return null;
+  /** The move of the next transaction. */
+  nextMove(repairAfter = this.repair): GroupMove {
     const to = { term: this.term, count: ++this.#count };
     const repair = { from: this.repair, to: repairAfter };
     return { group: this.group, from: this.position, to, repair };
@@ -102,27 +94,14 @@ export class GroupWriter {
   }): Promise<boolean> {
     const { node, watch } = this.#parts;
     if (acks.length > ACKS_MAX) throw new Error(`${acks.length} acks are too many for one command`);
-    if (this.#hasPositions) {
-      const { position } = this;
-      const limits = { tailKeep: node.tailKeep, dropBefore: watch.settledBefore };
-      return this.propose({
-        type: 'archive_ack',
-        context: '',
-        position,
-        acks,
-        erasures,
-        ...limits,
-      });
-    }
-    const [first] = acks;
-    if (first === undefined) return this.isLive;
-    const { context } = first;
-    // The command of the previous release trims at once.
-    return this.propose({ type: 'ack_archived', context, acks, tailKeep: KEEP_ALL }, FLOOR_FORMAT);
+    const { position } = this;
+    const limits = { tailKeep: node.tailKeep, dropBefore: watch.settledBefore };
+    return this.propose({ type: 'archive_ack', context: '', position, acks, erasures, ...limits });
   }
 
   /** True once the command is applied here. It is never sent to another leader. */
-  async propose(command: Command, format = POSITION_FORMAT): Promise<boolean> {
-    return this.isLive && this.#parts.node.propose(this.group, encodeCommand(command, format));
+  async propose(command: Command): Promise<boolean> {
+    const { node } = this.#parts;
+    return this.isLive && node.propose(this.group, encodeCommand(command, POSITION_FORMAT));
   }
 }

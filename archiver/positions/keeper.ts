@@ -48,7 +48,6 @@ export class Keeper {
     const seen = await watch.observe();
     if (seen === null || watch.owner === null) return;
     if (seen.verdict === 'unclaimed') return store.claim(watch.owner);
-    if (!cluster.hasPositions()) return;
     const next = nextPosition(cluster.record());
     const isStill = this.#noteState(seen, next);
     const isKeeper = next !== null && next.run === run;

@@ -48,7 +48,7 @@ export interface GroupMove {
 /** The database that a transaction expects. */
 export interface Proof {
   readonly owner: string;
-  /** It has one of these runs, at this step or later. Null: it has no position, as during an upgrade. */
+  /** It has one of these runs, at this step or later. Null: it has no position. */
   readonly cluster: { readonly runs: readonly string[]; readonly step: number } | null;
   readonly moves: readonly GroupMove[];
 }
@@ -98,8 +98,6 @@ export interface AckedGroup {
 
 /** The cluster as a whole. */
 export interface ArchiveCluster {
-  /** False while members of the previous release write without positions. */
-  hasPositions(): boolean;
   /** As far as this node has applied it. */
   record(): ArchiveRecord | null;
   /** True once `record` has all that was committed before the call. Never rejects. */

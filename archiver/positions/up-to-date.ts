@@ -5,7 +5,7 @@ import type { AckedGroup, ArchiveCluster, ArchiveGroups, PositionStore } from '.
 
 export interface UpToDateParts {
   readonly store: Pick<PositionStore<unknown>, 'read'>;
-  readonly cluster: Pick<ArchiveCluster, 'hasPositions' | 'record' | 'askAcked'>;
+  readonly cluster: Pick<ArchiveCluster, 'record' | 'askAcked'>;
   readonly node: Pick<ArchiveGroups, 'groups' | 'hosts' | 'groupRows'>;
 }
 
@@ -13,8 +13,7 @@ export interface UpToDateParts {
 export async function isUpToDate(owner: string, parts: UpToDateParts): Promise<boolean> {
   const { store, cluster } = parts;
   const step = cluster.record()?.confirmed?.step ?? 0;
-  // Members of the previous release know no positions.
-  const groups = cluster.hasPositions() ? await ackedInCluster(parts) : [];
+  const groups = await ackedInCluster(parts);
   if (groups === null) return false;
   const found = await store.read(owner);
   if (found.owner !== owner || (found.cluster?.step ?? 0) < step) return false;

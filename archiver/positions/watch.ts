@@ -77,15 +77,13 @@ export class Watch {
   get mayWrite(): boolean {
     const { cluster } = this.#options;
     if (this.#latest?.verdict !== 'current' || this.peerFault !== null) return false;
-    if (!cluster.hasPositions()) return true;
     const confirmed = cluster.record()?.confirmed ?? null;
     return confirmed !== null && !isSamePosition(confirmed, this.#atStart?.position ?? null);
   }
 
-  /** Changes with each confirmation. Null during an upgrade, when there are none. */
-  get confirmedStep(): number | null {
-    const { cluster } = this.#options;
-    return cluster.hasPositions() ? (cluster.record()?.confirmed?.step ?? 0) : null;
+  /** Changes with each confirmation. */
+  get confirmedStep(): number {
+    return this.#options.cluster.record()?.confirmed?.step ?? 0;
   }
 
   /** Writes from before this time of the cluster have outlasted the grace, if the database has them. */
@@ -114,9 +112,8 @@ export class Watch {
   /** The part of a transaction's proof that names the database. Null while this node may not write. */
   proof(): Omit<Proof, 'moves'> | null {
     const { owner } = this;
-    if (owner === null || !this.mayWrite) return null;
     const { runs = [], confirmed = null } = this.#options.cluster.record() ?? {};
-    if (confirmed === null) return { owner, cluster: null };
+    if (owner === null || confirmed === null || !this.mayWrite) return null;
     const since = runs.filter(({ lastStep }) => lastStep >= confirmed.step);
     return { owner, cluster: { runs: since.map(({ id }) => id), step: confirmed.step } };
   }

@@ -81,14 +81,9 @@ export class Writers<Client> {
       const proof = watch.proof();
       if (proof === null || writers.some(({ isLive }) => !isLive))
         throw new StaleProof('this node may not write these groups now');
-      const moves = writers.map((writer) => writer.nextMove(repair));
-      const result = await store.transact(
-        { ...proof, moves: moves.filter((move) => move !== null) },
-        work,
-      );
-      for (const [i, writer] of writers.entries()) {
-        const move = moves[i] ?? null;
-        if (move === null) continue;
+      const moves = new Map(writers.map((writer) => [writer, writer.nextMove(repair)]));
+      const result = await store.transact({ ...proof, moves: [...moves.values()] }, work);
+      for (const [writer, move] of moves) {
         writer.position = move.to;
         writer.repair = move.repair.to;
       }
@@ -165,11 +160,11 @@ export class Writers<Client> {
 
   /** The term led here, once the replica has applied all that earlier writers have proposed. */
   async #catchUp(group: number): Promise<{ group: number; term: number } | null> {
-    const { node, cluster } = this.#options;
+    const { node } = this.#options;
     const term = node.termLed(group);
     if (term === null) return null;
     // A read waits only for committed entries. Those of this term may still be on their way.
-    const isSameTerm = this.#writers.get(group)?.term === term && cluster.hasPositions();
+    const isSameTerm = this.#writers.get(group)?.term === term;
     const isCurrent = await (isSameTerm ? node.propose(group, emptyAck()) : node.catchUp(group));
     return isCurrent && node.termLed(group) === term ? { group, term } : null;
   }

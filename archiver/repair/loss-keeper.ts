@@ -7,8 +7,6 @@ import type {
 } from '../../src/contexts/records/index.ts';
 
 export interface LossKeeper {
-  /** False while a member of the cluster cannot read the commands. `mark` then only logs. */
-  readonly isReady: boolean;
   /** A loss of nothing removes the mark. `header`: for which the loss was found. */
   mark(context: string, header: ContextHeader, lost: LostPart): Promise<void>;
   /** False if the remains make no context. */

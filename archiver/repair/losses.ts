@@ -116,7 +116,7 @@ export async function settleLosses(
       if (isLost(header)) await keeper.mark(context, header, NO_LOSS);
       continue;
     }
-    const maySalvage = loss.isRecoverable && keeper.isReady && isCold(header);
+    const maySalvage = loss.isRecoverable && isCold(header);
     if (maySalvage && (await salvage(client, { context, header }, keeper))) continue;
     await keeper.mark(context, header, { isImage: loss.kind === 'image', seqs: loss.seqs });
   }

@@ -32,7 +32,7 @@ export function followChanges(prefix: string, listener: ListListener): () => voi
       cursor = undefined;
       return 0;
     } catch {
-      // The reload shows the error, unless only the feed fails, as during an upgrade.
+      // The reload shows the error, unless only the feed fails.
       if (!signal.aborted) {
         cursor = undefined;
         listener.missed();

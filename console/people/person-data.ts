@@ -2,7 +2,7 @@
 import { Context } from 'client/context.ts';
 import { hasCode } from 'client/errors.ts';
 import { Transport, type Call } from 'client/transport.ts';
-import type { ContextEntry, Erased, Share } from 'client/types.ts';
+import type { ContextEntry, Erased } from 'client/types.ts';
 import { ExactNumber } from '../../src/base/exact-json.ts';
 import { scopeOf } from '../access.ts';
 import { client, options } from '../api.ts';
@@ -40,12 +40,9 @@ export async function exportPerson(user: string): Promise<{ lines: string[]; los
   const transport = new ExportTransport({ ...options, tenant: tenant.value || undefined });
   const lines: string[] = [];
   const lost: string[] = [];
-  for (const { id, share } of await contextsOf(user)) {
+  for (const { id } of await contextsOf(user)) {
     try {
-      const line = await readLine(
-        new Context(transport, id, null),
-        share === undefined ? null : user,
-      );
+      const line = await readLine(new Context(transport, id, null), user);
       if (line !== null) lines.push(`${JSON.stringify(line)}\n`);
     } catch (error) {
       if (hasCode(error, 'context_lost')) lost.push(id);
@@ -56,11 +53,10 @@ export async function exportPerson(user: string): Promise<{ lines: string[]; los
   return { lines, lost };
 }
 
-/** `user` is null until an upgrade has ended: only `user_id` names a person then, and all is hers. */
-async function readLine(context: Context, user: string | null): Promise<object | null> {
+async function readLine(context: Context, user: string): Promise<object | null> {
   // Read before the share, so that somebody who joins meanwhile is not exported with a whole one.
   const info = await context.info();
-  const share: Share = user === null ? { share: 'whole', seqs: [] } : await context.share(user);
+  const share = await context.share(user);
   if (share.share === 'none') return null;
   const range =
     share.share === 'whole'
@@ -68,7 +64,7 @@ async function readLine(context: Context, user: string | null): Promise<object |
       : { from_seq: share.seqs[0] ?? 1, to_seq: share.seqs.at(-1) ?? 0 };
   const contents =
     range.to_seq === 0 ? [] : await Array.fromAsync(context.messages({ ...range, include: 'all' }));
-  return exportLine(user ?? '', { info, share, contents });
+  return exportLine(user, { info, share, contents });
 }
 
 export async function erasePerson(user: string): Promise<Erased> {

@@ -61,8 +61,6 @@ interface Page {
 
 /** A page from another node: `body` is the JSON of all contexts, `lengths` the bytes of each. */
 interface EncodedPage extends Pick<Page, 'through'> {
-  /** Nodes of command format 7 add it to their own count. */
-  readonly sorted: 0;
   readonly positions: readonly Position[];
   readonly lengths: readonly number[];
   readonly body: Buffer;
@@ -178,7 +176,7 @@ export function cursorAfter(position: Position, selection: ListSelection): strin
 }
 
 function encodePage({ contexts, through }: Page): EncodedPage {
-  return { positions: contexts.map(({ position }) => position), lengths: contexts.map(({ json }) => json.length), through, sorted: 0, body: Buffer.concat(contexts.map(({ json }) => json)) };
+  return { positions: contexts.map(({ position }) => position), lengths: contexts.map(({ json }) => json.length), through, body: Buffer.concat(contexts.map(({ json }) => json)) };
 }
 
 function decodePage({ positions, lengths, through, body }: EncodedPage): Page {

@@ -63,7 +63,7 @@ export interface CommandRequest {
   readonly draft?: string;
   /** Attachments that the body links to. */
   readonly linked?: LinkedAttachments;
-  /** Its person becomes the author of the messages. Absent before POSITION_FORMAT, and then they get none. */
+  /** Its person becomes the author of the messages. Without it they get none. */
   readonly origin?: Origin | undefined;
   /** Command format of the cluster. */
   readonly format: number;

@@ -41,6 +41,8 @@ interface ArchiveControlOptions {
   readonly archive: Archive | null;
   readonly cluster: ArchiveCluster;
   readonly peers: ArchivePeers;
+  /** Rejects among members that are too old. The routes of the cluster skip the format gate. */
+  readonly commandFormat: () => number | Promise<number>;
 }
 
 export class ArchiveControl {
@@ -108,7 +110,7 @@ export class ArchiveControl {
     const { archive } = this.#options;
     if (archive === null)
       throw conflict('The archive is off on this node. Start every node with its variables first.');
-    this.#assertUpgraded();
+    await this.#options.commandFormat();
     const { state, verdict, reason } = await this.#report();
     if (verdict === 'unreachable') throw unavailable(reason ?? 'no quorum');
     if (state === 'differs') throw conflict(`This database cannot be adopted: ${FAULTS.differs}.`);
@@ -124,7 +126,7 @@ export class ArchiveControl {
   /** Records that the cluster has no archive any more. Throws ApiError. */
   async detach(): Promise<void> {
     const { cluster } = this.#options;
-    this.#assertUpgraded();
+    await this.#options.commandFormat();
     const { nodes } = await this.status();
     const others = nodes.filter(({ state }) => state !== 'off' && state !== 'none');
     if (others.length > 0) {
@@ -136,11 +138,6 @@ export class ArchiveControl {
     await cluster.propose({ type: 'archive_detach' });
     if (!(await cluster.catchUp()) || cluster.record() !== null)
       throw new ApiError('raft_unavailable', 'The cluster has no quorum now. Retry.');
-  }
-
-  #assertUpgraded(): void {
-    if (!this.#options.cluster.hasPositions())
-      throw conflict('Some nodes run the previous release. Finish the upgrade first.');
   }
 
   /** From a new look at this node's database. */

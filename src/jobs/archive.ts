@@ -4,7 +4,7 @@ import { hostsData, type ClusterNode, type NodeParts } from '../cluster/index.ts
 import { groupOf } from '../base/context-id.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
-import { decodeHeader, isVisible, POSITION_FORMAT } from '../contexts/index.ts';
+import { decodeHeader, isVisible } from '../contexts/index.ts';
 import { policyText, renderMessage } from '../queries/index.ts';
 import { Prices } from '../prices/index.ts';
 import type { Indexes } from '../catalog/index.ts';
@@ -24,7 +24,7 @@ export interface NodeArchive {
   readonly recovery: ArchiveRecovery;
 }
 
-export async function openNodeArchive({ config, storage, metrics, logger, identity, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router, links, view, clock, topologyMachine }: ClusterNode): Promise<NodeArchive> {
+export async function openNodeArchive({ config, storage, metrics, logger, identity, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router, links, view, clock, topologyMachine, formats }: ClusterNode): Promise<NodeArchive> {
   const node: ArchiveNode = {
     storage,
     withWork: indexes.withWork,
@@ -46,7 +46,6 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
   };
   const peers = new ArchivePeers({ network: links, others: () => [...view.members().keys()].filter((name) => name !== identity.name), acked: () => ackedHere(node) });
   const cluster: ArchiveCluster = {
-    hasPositions: () => router.hasFormat(POSITION_FORMAT),
     record: () => topologyMachine.archiveRecord(),
     catchUp: () => node.catchUp(TOPOLOGY_GROUP),
     propose: (command) => router.propose(TOPOLOGY_GROUP, encodeDocument(command), 'essential').then((reply) => (reply as { ok: boolean }).ok, () => false),
@@ -57,7 +56,8 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     now: () => clock.now(),
   };
   const archive = config.archiver && (await openArchive({ config: config.archiver, backlog: new Backlog(node), metrics: metrics.archive, log: logger, random: Math.random }, node, cluster));
-  const archiveControl = new ArchiveControl({ self: identity.name, archive, cluster, peers });
+  const commandFormat = () => formats.commandFormat(performance.now() + config.requestTimeoutMs);
+  const archiveControl = new ArchiveControl({ self: identity.name, archive, cluster, peers, commandFormat });
   const settle = (contexts: readonly string[]) => settleLosses(null, contexts, node);
   const recovery = new ArchiveRecovery({ control: archiveControl, node, storage, settle, db: archive?.reads ?? null, router, network: links, timeoutMs: config.requestTimeoutMs });
   return { archive, archiveControl, recovery };

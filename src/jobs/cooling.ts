@@ -26,7 +26,6 @@ import {
   isCold,
   markedAnswers,
   mayCool,
-  POSITION_FORMAT,
   type ColdHeader,
   type Command,
   type Reply,
@@ -119,16 +118,15 @@ export class Cooling {
 
   /** A halted node has room for one attempt, so it waits until the archive takes images. */
   async #resumeNode(): Promise<void> {
-    const { node, router, checkArchive } = this.#options;
-    if (node?.canResume !== true || !router.hasFormat(POSITION_FORMAT)) return;
+    const { node, checkArchive } = this.#options;
+    if (node?.canResume !== true) return;
     await checkArchive();
     node.resume();
   }
 
   /** Deletes the rows whose images have outlasted the grace, or else stores the images that are due. */
   async pass(): Promise<void> {
-    const { router, bytesMax } = this.#options;
-    if (!router.hasFormat(POSITION_FORMAT)) return;
+    const { bytesMax } = this.#options;
     // The disks' demand does not know yet of the rows that have just left.
     if ((await this.#releaseSettled()) && bytesMax !== undefined) return;
     for (const [context, { at }] of this.#refused) {

@@ -11,7 +11,6 @@ import {
   IMAGE_TABLES,
   incarnationOf,
   isCold,
-  POSITION_FORMAT,
   rebuild,
   type ColdHeader,
   type Command,
@@ -52,17 +51,12 @@ export class Losses implements LossKeeper {
     this.#options = options;
   }
 
-  get isReady(): boolean {
-    return this.#options.router.hasFormat(POSITION_FORMAT);
-  }
-
   async mark(context: string, header: ContextHeader, lost: LostPart): Promise<void> {
     const { logger, indexes } = this.#options;
     if (lost.isImage || lost.seqs.length > 0) {
       const what = lost.isImage ? 'image' : 'messages';
       logger.error({ type: 'context_lost', context_id: context, what }, 'a context is lost');
     }
-    if (!this.isReady) return;
     const life = { incarnation: incarnationOf(header), image: header.cold?.image ?? 0 };
     await this.#propose({ type: 'mark_lost', context, ...life, lost });
     await indexes.update([groupOf(context)]);

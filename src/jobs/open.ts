@@ -3,7 +3,7 @@ import type { GroupId } from '../../raft/types.ts';
 import { jobOff, type Job, type JobReport } from '../base/job.ts';
 import type { Indexes } from '../catalog/index.ts';
 import type { ClusterNode, CoolingReport, NodeParts } from '../cluster/index.ts';
-import { POSITION_FORMAT, type ContextEvent } from '../contexts/index.ts';
+import type { ContextEvent } from '../contexts/index.ts';
 import type { NodeArchive } from './archive.ts';
 import { coolingReport } from './cooling-report.ts';
 import { coolingTrigger } from './when-to-cool.ts';
@@ -114,7 +114,7 @@ export class Jobs {
     const { config, cluster, indexes, archiveControl, storage } = this.#parts;
     return coolingReport({
       counts: cluster.host.groups().map((group) => indexes.counts(group)),
-      followsDisk: config.coldAfterMs === null && cluster.router.hasFormat(POSITION_FORMAT),
+      followsDisk: config.coldAfterMs === null && cluster.formats.isOpen,
       archive: archiveControl.jobReport(),
       disk: storage.stats(),
     });

@@ -5,7 +5,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { storedId, tenantOf } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
-import { ApiError, isLoss, nullOn } from '../base/errors.ts';
+import { isLoss, nullOn } from '../base/errors.ts';
 import { parseForText } from '../base/exact-json.ts';
 import { hasPhrase } from '../messages/phrases.ts';
 import type { FoundMessage } from '../ranking/index.ts';
@@ -93,7 +93,6 @@ export class RecentSearch {
     const { range, limit } = this.query;
     const stopAt = performance.now() + this.sources.scanner.timeoutMs * TIMEOUT_SHARE;
     const page = await this.list();
-    if (page === null) return null;
     // A context that last changed before the range has no message in it.
     const left = page.contexts.filter((one) => Date.parse(one.updated_at) >= (range.since ?? 0));
     const isLastPage = page.next_cursor === null || left.length < page.contexts.length;
@@ -118,18 +117,11 @@ export class RecentSearch {
     return isLastPage ? null : page.next_cursor;
   }
 
-  /** Null where a node of command format 7 ends the listing by time before the oldest context. */
-  private async list(): Promise<{ contexts: Listed[]; next_cursor: string | null } | null> {
+  private async list(): Promise<{ contexts: Listed[]; next_cursor: string | null }> {
     const { cursor, target } = this.query;
     const query = { ...this.selection, cursor, limit: CONTEXTS_MAX[target], lastMessage: false };
-    try {
-      const body = await this.sources.listing.page(query, 'linearizable', this.client);
-      return parseForText(body.toString()) as { contexts: Listed[]; next_cursor: string | null };
-    } catch (error) {
-      const isEnd = error instanceof ApiError && error.fields['path'] === 'order';
-      if (isEnd && query.terms.length === 0) return null;
-      throw error;
-    }
+    const body = await this.sources.listing.page(query, 'linearizable', this.client);
+    return parseForText(body.toString()) as { contexts: Listed[]; next_cursor: string | null };
   }
 
   /** Null without a match. */

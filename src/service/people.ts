@@ -34,7 +34,6 @@ interface PeopleOptions {
   readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   /** Also while disks are low. */
   readonly propose: (command: Command) => Promise<Reply>;
-  readonly keepsPeople: () => Promise<boolean>;
 }
 
 export class People {
@@ -92,8 +91,6 @@ export class People {
 
   /** Afterwards every earlier write with these hashes is in the index, or is refused (fences.ts). Throws ApiError. */
   async fence(hashes: readonly number[]): Promise<void> {
-    // Nodes of the previous release know no fences, and its commands have no origin.
-    if (!(await this.#options.keepsPeople())) return;
     const inGroup = async (group: number): Promise<void> => {
       for (const isFinal of [false, true]) {
         const command = { type: 'fence', context: '', hashes, isFinal } as const;

@@ -38,7 +38,7 @@ test('a write is settled only once its leader has seen it in Postgres after the 
   const isSettled = ({ settledBefore = 101, isSeen = true, term = 2 }): boolean => {
     const parts = {
       node: { termLed: () => term },
-      cluster: { hasPositions: () => true, now: () => 100 },
+      cluster: { now: () => 100 },
       watch: { settledBefore, hasSeen: () => isSeen },
     } as unknown as WriterParts;
     const position = { term: 2, count: 1 };
@@ -69,7 +69,7 @@ test('an idle group drops its journal an hour after the grace, and then proposes
   };
   const group = { termLed: () => 1, groupRows: () => rows, catchUp: async () => true, propose };
   const node = { ...group, groups: () => [0], tailKeep: 1 };
-  const parts = { node, watch, cluster: { hasPositions: () => true } };
+  const parts = { node, watch };
   const writers = new Writers(parts as unknown as WritersOptions<never>);
   const passAfter = async (ms: number) => {
     watch.settledBefore = writtenAt + ms;

@@ -40,10 +40,10 @@ test('a group that is being written again may have erased text at any position',
   assert.equal(await check([acked(5)], { ...STORED, repair: 'rewrite' }), false);
 });
 
-test('a search needs the own database at the confirmed step, also during an upgrade', async () => {
+test('a search needs the own database at the confirmed step', async () => {
   const mayRead = (owner: string, step: number | null) => {
-    const found = { owner, cluster: step && { step }, groups: [] };
-    const cluster = { hasPositions: () => false, record: () => ({ confirmed: { step: 7 } }) };
+    const found = { owner, cluster: step && { step }, groups: GROUPS.map(() => STORED) };
+    const cluster = { askAcked: () => [acked(5)], record: () => ({ confirmed: { step: 7 } }) };
     return isUpToDate('us', { store: { read: async () => found }, cluster, node } as never);
   };
   const answers = [mayRead('us', 7), mayRead('us', 6), mayRead('us', null), mayRead('them', 7)];

@@ -6,7 +6,6 @@ import { Writers } from '../../archiver/positions/writers.ts';
 import {
   archiveErasure,
   decodeCommand,
-  KEEP_ALL,
   type ArchiveErasure,
   type Command,
 } from '../../src/contexts/records/index.ts';
@@ -23,7 +22,6 @@ const SOUND = {
   stored: at(5),
   verdict: 'current',
   mayWrite: true,
-  hasPositions: true,
   isCaughtUp: true,
   refused: '',
   settledBefore: 0,
@@ -56,7 +54,6 @@ function setUp(change: Partial<typeof SOUND> = {}) {
       propose,
       tailKeep: 9,
     },
-    cluster: { hasPositions: () => world.hasPositions },
     watch: Object.assign(world, {
       subscribe: (listener: { reading: typeof reading }) => ({ reading } = listener),
       observe: async () => ({ verdict: world.verdict, positions: { groups: [world.stored] } }),
@@ -105,10 +102,9 @@ test('flushes and erasures wait for a repair', async () => {
   assert.deepEqual([writers.ready().size, await writers.erase(0, erasureOf('a'))], [1, true]);
 });
 
-test('a writer ends with its term, an upgrade, a lost write or the repair of an operator', async () => {
+test('a writer ends with its term, a lost write or the repair of an operator', async () => {
   const endings: ((setup: ReturnType<typeof setUp>) => unknown)[] = [
     ({ world }) => (world.term = 3),
-    ({ world }) => (world.hasPositions = false),
     ({ observe }) => observe(at(4)),
     ({ observe }) => observe({ ...at(5), repair: 'adoption' }),
   ];
@@ -164,12 +160,4 @@ test('a rollback beyond the journal writes the whole group again', async () => {
 
 test('an erasure is not done until Raft has it in the journal', async () => {
   assert.equal(await setUp({ refused: 'archive_ack' }).writers.erase(0, erasureOf('a')), false);
-});
-
-test('during an upgrade no position moves, and no message leaves the nodes', async () => {
-  const { writers, seen } = setUp({ hasPositions: false });
-  assert.equal(await writers.erase(0, erasureOf('a')), true);
-  await writers.of(0)?.acknowledge({ acks: [ACK] });
-  assert.deepEqual(seen.counts, []);
-  assert.partialDeepStrictEqual(seen.commands, [{ type: 'ack_archived', tailKeep: KEEP_ALL }]);
 });

@@ -90,6 +90,8 @@ test('a cluster of the first release', async (t) => {
       await call(`${first.url}/v1/contexts/refused`, 'PUT', {}),
       await call(`${first.url}/v1/contexts/chat-0?consistency=stale`),
       await call(`${first.url}/v1/cluster/backups`, 'POST', { state: 'finished' }),
+      await call(`${first.url}/v1/changes`),
+      await call(`${first.url}/v1/cluster/archive/detach`, 'POST'),
     ];
     for (const { status, text } of answers) {
       assert.equal(status, 503);

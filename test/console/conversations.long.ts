@@ -281,7 +281,7 @@ describe('the live list', () => {
     });
   });
 
-  test('stays current while the feed answers 503, as during an upgrade', async () => {
+  test('stays current while the feed answers 503', async () => {
     await browser.inOneView('#/api', KEY, async (page) => {
       await page.route(isFeed, (route) => route.fulfill({ status: 503, json: { error: 'raft_unavailable', message: 'The cluster is being upgraded.' } }));
       await page.goto(new URL(LINK, page.url()).href);

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';
-import { ApiError } from '../../src/base/errors.ts';
 import { timeOf } from '../../src/http/routes/time-range.ts';
 import { RecentSearch } from '../../src/search/index.ts';
 import { appFor } from '../support/http-double.ts';
@@ -577,10 +576,8 @@ test('a page of a recent search has a bound, and says what it left out', async (
     return [page.mock.calls.at(-1)?.arguments[0].limit, searched.partly, searched.complete, next];
   };
   assert.deepEqual(await search('messages'), [200, 1, false, 'n']);
-  page.mock.mockImplementation(() =>
-    assert.fail(new ApiError('invalid_request', '', { path: 'order' })),
-  );
-  assert.deepEqual(await search('metadata'), [1000, 0, false, null]);
+  page.mock.mockImplementation(async () => Buffer.from('{"contexts":[],"next_cursor":null}'));
+  assert.deepEqual(await search('metadata'), [1000, 0, true, null]);
 });
 
 table(

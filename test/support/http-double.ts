@@ -58,7 +58,6 @@ export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scan
   readonly undelete = this.#writer('undelete', () => ({ body: ANSWER }));
   readonly restore = async () => ({ status: 'copying' as const });
   readonly purge = this.#writer('purge', () => ({ complete: this.complete }));
-  readonly keepsPeople = async () => true;
   readonly purgeIdle = async () => false;
   readonly noteOwnId = async () => undefined;
   readonly clear = this.#writer('clear', () => ({ complete: this.complete }));
@@ -235,7 +234,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const noAccounts = async () => ({ accounts: [], hasMore: false });
   const bookmark = { places: [], nextGroup: 0, completeAt: 0 };
-  const changes = { start: async () => ({ bookmark, isReset: false }), page: async () => ({ changes: [], bookmark, hasMore: false, isDelayed: false }), cursorOf: () => 'cursor' };
+  const changes = { start: () => ({ bookmark, isReset: false }), page: async () => ({ changes: [], bookmark, hasMore: false, isDelayed: false }), cursorOf: () => 'cursor' };
   const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, changes, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };

@@ -24,7 +24,6 @@ const COMMON = {
 export function memoryCluster(now: () => number = Date.now): ArchiveCluster {
   let record: ArchiveRecord | null = null;
   return {
-    hasPositions: () => true,
     record: () => record,
     catchUp: async () => true,
     propose: async (command) => {

@@ -38,7 +38,7 @@ export class FeedReader extends Client {
   #isAway = false;
   #catchUps = 0;
 
-  /** False until the upgrade has ended. */
+  /** False until it has read a page. */
   get hasBegun(): boolean {
     return this.#cursor !== '0';
   }
@@ -105,17 +105,13 @@ export class FeedReader extends Client {
 
   /** Returns whether there is more. */
   async #readPage(node: NodeProcess): Promise<boolean> {
-    const { dice, journal, site } = this;
+    const { dice, journal } = this;
     const what = `the feed of ${this.tenant} at ${node.name}`;
-    const wasOutdated = site.outdated.has(node);
     const limit = dice.between(LIMIT.least, LIMIT.most);
     const path = `/v1/changes?limit=${limit}&cursor=${encodeURIComponent(this.#cursor)}`;
     const answer = await this.ask(node, ['GET', path]);
-    const isUpgrading = site.outdated.size > 0;
-    if (answer === true && isUpgrading && !wasOutdated) journal.count('feed waits for the upgrade');
-    if (typeof answer === 'boolean' || (wasOutdated && answer.status === 404)) return false;
+    if (typeof answer === 'boolean') return false;
     assert.ok(answer.status === 200, `${what} is answered ${answer.status}: ${answer.text}`);
-    assert.ok(!isUpgrading, `${what} has begun before the upgrade has ended`);
     const page = answer.json as Page;
     assert.ok(!page.reset, `${what} has reset its reader`);
     assert.ok(page.changes.length <= limit, `${what} has more than ${limit} changes in a page`);

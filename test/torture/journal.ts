@@ -57,7 +57,7 @@ const CHECKS = [
 const FEED_CHECKS = [
   ...(['change in a page', 'change in a stream', 'feed reader stays away'] as const),
   ...(['feed reports each write', 'feed reports each deletion', 'feed reports an expiry'] as const),
-  ...(['feed reports a restore', 'feed waits for the upgrade', 'listing equals feed'] as const),
+  ...(['feed reports a restore', 'listing equals feed'] as const),
 ];
 /** Commits that a failover must have lost, or it has tested little. */
 const LOSSES = [
@@ -75,7 +75,6 @@ const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, FAILOVERS, CHECKS, FEED_CHECKS].
 const OPTIONAL = new Set<Event>([
   ...FAILOVER_COURSES,
   'feed reports a restore',
-  'feed waits for the upgrade',
 ]);
 export const REQUIRED = EVENTS.filter((event) => !OPTIONAL.has(event));
 export type Event = (typeof EVENTS)[number];

@@ -48,14 +48,10 @@ export async function createSite(count: number, seed: number) {
   const DATABASE_URL = `postgres://postgres@${host}/postgres?sslmode=disable`;
   for (const node of nodes) Object.assign(node.env, { DATABASE_URL }, disk.env(node));
   const stopped = new Set<NodeProcess>();
-  /** Nodes that were last started on the previous release. */
-  const outdated = new Set<NodeProcess>();
 
   function start(node: NodeProcess, main?: string, env: Record<string, string> = {}): void {
     journal.ended.signal.throwIfAborted();
     stopped.delete(node);
-    if (main === undefined) outdated.delete(node);
-    else outdated.add(node);
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
     const grace = { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
     node.start({ ...model, ...grace, ...env }, main);
@@ -93,7 +89,7 @@ export async function createSite(count: number, seed: number) {
   const query = (text: string, ...values: unknown[]) => database.query(text, values);
   // Calm ends with a fault, and returns when the cluster has recovered from it.
   const phase = { isCalm: true, isFailoverNear: false };
-  const parts = { cluster, nodes, database, disk, network, archive, journal, phase, outdated };
+  const parts = { cluster, nodes, database, disk, network, archive, journal, phase };
   const gateway = { assistant, balancer: new Balancer(nodes) };
   return { ...parts, ...gateway, markers, start, stop, recovered, query, close };
 }

@@ -106,7 +106,7 @@ async function list(session: Session, filters: ReturnType<typeof asPerson>): Pro
 /** The share is read last, so that it covers whatever others wrote meanwhile. */
 async function readShare(client: Client, { id, share }: Listed, user: string): Promise<Exported | null> {
   const whole = await read(client, id, 'all');
-  // Until an upgrade has ended, only `user_id` names a person.
+  // Before command format 9, only `user_id` names a person.
   if (whole === null || share === undefined) return whole;
   const current = await ifExists(() => client.context(id).share(user), null);
   return current && personsShare(whole, user, current);

@@ -9,7 +9,7 @@ const TENANTS_PAGE = 1000;
 interface App {
   readonly name: string;
   readonly settings: { readonly max_usd_per_day?: number };
-  /** Nodes of the previous release lack it. */
+  /** Nodes before 0.3.0 lack it. */
   readonly unpriced_models?: readonly string[];
 }
 

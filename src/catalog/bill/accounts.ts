@@ -40,7 +40,7 @@ export interface Account {
   failed: number;
   /** With the calls that have no context. */
   readonly sum: Sum;
-  /** Of an application: its contexts by FOLLOWS_BITS. Nodes of the previous release send none. */
+  /** Of an application: its contexts by FOLLOWS_BITS. */
   followers?: readonly number[];
   /** Of an application: the models without a price that it has called today. */
   unpricedModels?: readonly string[];

@@ -5,7 +5,7 @@
 import { GROUP_COUNT } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
-import { plainId, POSITION_FORMAT } from '../../contexts/index.ts';
+import { plainId } from '../../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { ALL_GROUPS } from '../all-groups.ts';
 import {
@@ -36,7 +36,6 @@ export interface ChangesOptions extends ReplicaParts {
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'>;
   /** Whether the replica on this node has a leader. */
   readonly isLed: (group: number) => boolean;
-  readonly commandFormat: (deadline: number) => number | Promise<number>;
   readonly clusterId: () => string;
   /** Cluster time. */
   readonly now: () => number;
@@ -87,13 +86,9 @@ export class Changes {
     this.#live = new PeerRequests(network, RequestKind.live, (asked) => this.#liveHere(asked));
   }
 
-  /** `cursor` null: from now on. Throws ApiError: invalid_request, raft_unavailable. */
-  async start(cursor: string | null, followed: Followed): Promise<Start> {
-    const { commandFormat, clusterId, now, timeoutMs } = this.#options;
-    if ((await commandFormat(performance.now() + timeoutMs)) < POSITION_FORMAT) {
-      const message = 'The feed of changes begins when all nodes run this version. Retry then.';
-      throw new ApiError('raft_unavailable', message);
-    }
+  /** `cursor` null: from now on. Throws ApiError invalid_request. */
+  start(cursor: string | null, followed: Followed): Start {
+    const { clusterId, now } = this.#options;
     const nowMs = Math.floor(now());
     if (cursor === null) return { bookmark: newBookmark(FROM_NOW, nowMs), isReset: false };
     const bookmark = cursor === '0' ? null : bookmarkOf(cursor, followed, clusterId());

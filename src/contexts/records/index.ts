@@ -7,7 +7,6 @@ export {
   ACKS_MAX,
   hasTrimmable,
   isPending,
-  KEEP_ALL,
   isTrimmed,
   trimmedBy,
   trimmedRanges,

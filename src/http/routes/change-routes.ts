@@ -35,7 +35,7 @@ const PAGE = closed(
 );
 
 export function mountChangeRoutes(api: Api, deps: ApiRouteDeps): void {
-  const { store, changes, streams, sender, clientOf } = deps;
+  const { changes, streams, sender, clientOf } = deps;
   const listChanges = operation({
     call: {
       name: 'listChanges',
@@ -73,14 +73,14 @@ export function mountChangeRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/changes', options, async (request, reply) => {
     const { grant, headers } = request;
     const { limit, prefix, user, 'metadata.KEY': metadata } = request.query;
-    const terms = [...(await userTerms(store, grant, user)), ...storedTerms(grant, metadata)];
+    const terms = [...userTerms(grant, user), ...storedTerms(grant, metadata)];
     const query = { prefix: storedPrefix(grant, prefix), terms, limit: pageSize(limit) };
     // Clients reconnect with their first URL, so Last-Event-ID is newer.
     const cursor = String(headers['last-event-id'] ?? '') || request.query.cursor;
     const name = clientOf(request);
     const client = (): string => name;
     const open = async () => {
-      const { bookmark, isReset } = await changes.start(cursor, query);
+      const { bookmark, isReset } = changes.start(cursor, query);
       return { query, client, isReset, page: await changes.page(bookmark, query, client) };
     };
     if (streams !== undefined && lastingOf(request) === 'stream')

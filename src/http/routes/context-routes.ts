@@ -6,7 +6,7 @@ import { FairQueue } from '../../base/fair-queue.ts';
 import { coversContext } from '../../base/rights.ts';
 import { eraseFamily } from '../../catalog/index.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
-import { metadataTerm, PERSON_LENGTH_MAX, personAmong, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
+import { metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
 import { LIST_ORDERS } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
@@ -55,7 +55,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { limit, cursor, prefix, order, direction, include, consistency } = request.query;
     const { grant } = request;
     const status = request.query.status ?? (order === 'last_message_at' ? 'active' : null);
-    const terms = [...storedTerms(grant, request.query['metadata.KEY']), ...(await userTerms(store, grant, request.query.user))];
+    const terms = [...storedTerms(grant, request.query['metadata.KEY']), ...userTerms(grant, request.query.user)];
     const descending = direction === null ? order !== 'id' : direction === 'desc';
     const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
@@ -94,14 +94,13 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     if (!purge) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
     const user = request.query.user ?? metadata.get(USER_FIELD) ?? null;
     const others = [...metadata].filter(([key, value]) => key !== USER_FIELD || value !== user);
-    const terms = [...storedTerms(grant, new Map(others)), ...(await userTerms(store, grant, user))];
-    const mayMiss = user !== null && personAmong(terms) === null;
+    const terms = [...storedTerms(grant, new Map(others)), ...userTerms(grant, user)];
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms, ...(updatedBefore !== null && { updatedBefore }) };
     const { complete, purged, redacted, contexts, hasUnattributed } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
     const counts = { purged, ...(user !== null && { redacted }) };
     request.audited = counts;
     if (!complete) return sender.sendValue(reply, 202, { status: 'purging', ...counts, contexts });
-    if (mayMiss || hasUnattributed) reply.header('fastpaca-warning', MAY_HAVE_MISSED);
+    if (hasUnattributed) reply.header('fastpaca-warning', MAY_HAVE_MISSED);
     return sender.sendEmpty(reply, 204);
   });
 
@@ -209,7 +208,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { purge, keep_id: keepId, if_version: ifVersion, family } = request.query;
     const { grant } = request;
     refuseBody(request);
-    await checkDeletion(store, request.query);
+    checkDeletion(request.query);
     if (family) {
       const parts = { tenants, purge: (member: string) => store.purge(member), covers: (member: string) => coversContext(grant, member) };
       const state = await erasures.run(() => deps.clientOf(request), () => eraseFamily(id, parts));
@@ -247,15 +246,12 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
 }
 
 /** Throws ApiError invalid_request. */
-async function checkDeletion(store: ApiRouteDeps['store'], query: { purge: boolean; keep_id: boolean; if_version: number | null; family: boolean }): Promise<void> {
+function checkDeletion(query: { purge: boolean; keep_id: boolean; if_version: number | null; family: boolean }): void {
   const { purge, keep_id: keepId, if_version: ifVersion, family } = query;
   if (keepId && !purge) throw invalid('keep_id', 'keep_id=true needs purge=true. Add purge=true to erase all messages and keep the context.');
   if (family && !purge) throw invalid('family', 'family=true needs purge=true. Add purge=true to erase the whole family permanently.');
   if (family && keepId) throw invalid('family', 'family=true cannot keep ids. Leave out keep_id, or empty each context by itself.');
   if (ifVersion !== null && !keepId) throw invalid('if_version', 'if_version needs purge=true and keep_id=true. Other deletions can be repeated without it.');
-  if ((!family && ifVersion === null) || (await store.keepsPeople())) return;
-  const name = family ? 'family' : 'if_version';
-  throw invalid(name, `The query parameter ${name} needs this release on all nodes. Nothing was erased. Finish the upgrade first.`);
 }
 
 /** An empty filter, as of an unset variable, would erase the contexts of other users. Throws ApiError invalid_request. */
@@ -282,11 +278,12 @@ export function storedTerms({ tenant }: Grant, filters: ReadonlyMap<string, stri
   });
 }
 
-/** Until an upgrade has ended, only `user_id` names a person. Throws ApiError. */
-export async function userTerms(store: ApiRouteDeps['store'], grant: Grant, user: string | null): Promise<string[]> {
+/** Throws ApiError invalid_request. */
+export function userTerms(grant: Grant, user: string | null): string[] {
   if (user === null) return [];
-  const byMetadata = storedTerms(grant, new Map([[USER_FIELD, user]]));
-  return (await store.keepsPeople()) ? [storedId(grant.tenant, personTerm(user))] : byMetadata;
+  // A person's name has the limits of a filter by `user_id`.
+  storedTerms(grant, new Map([[USER_FIELD, user]]));
+  return [storedId(grant.tenant, personTerm(user))];
 }
 
 export function storedPrefix(grant: Grant, prefix: string): string {

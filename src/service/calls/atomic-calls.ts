@@ -11,7 +11,6 @@ import {
   type Origin,
   type Reply,
   type TurnChanges,
-  type Usage,
 } from '../../contexts/index.ts';
 import {
   assertStorable,
@@ -46,10 +45,7 @@ export interface AtomicCallsOptions {
   readonly attachments: Pick<Attachments, 'store' | 'findStored'>;
   readonly propose: (command: Command, client: ClientName) => Promise<Reply>;
   readonly ingest: Pick<Ingest, 'unencoded'>;
-  /** Undefined while the cluster keeps no authors. */
-  readonly originOf: (from: Requester | undefined) => Promise<Origin | undefined>;
-  /** The record without what the cluster's format lacks. */
-  readonly storable: (report: Usage) => Promise<Usage>;
+  readonly originOf: (from: Requester | undefined) => Origin | undefined;
   /** The command that makes this change to the present settings. */
   readonly putOf: (id: string, settings: PutSettings) => Promise<CommandOf<'put'>>;
 }
@@ -104,7 +100,7 @@ export class AtomicCalls {
     const command: CommandOf<'call_begin'> = {
       type: 'call_begin',
       context,
-      origin: await this.#options.originOf(beginning.from),
+      origin: this.#options.originOf(beginning.from),
       call,
       report,
       ttlSeconds: CALL_TTL_SECONDS,
@@ -172,7 +168,7 @@ export class AtomicCalls {
 
   /** Only for a retry: clocks differ, and a new call right after an erasure must pass. */
   async #firstAttemptOf({ from }: Beginning): Promise<{ firstSentAt: number } | null> {
-    const origin = from?.isRetry && (await this.#options.originOf(from));
+    const origin = from?.isRetry && this.#options.originOf(from);
     return origin ? { firstSentAt: origin.beganAt } : null;
   }
 
@@ -190,7 +186,7 @@ export class AtomicCalls {
     const answer = await this.#append(ending, messages, null);
     const fields = {
       call,
-      report: report && (await this.#options.storable(report)),
+      report,
       chunks,
       answer: answer && answer.command,
       origin: answer?.command.origin,
@@ -231,7 +227,7 @@ export class AtomicCalls {
     const findLinked = (shas: readonly string[]) => attachments.findStored(context, shas);
     // This format only carries the step back from a worker.
     const request = { context, model, idempotencyKey: null, format: CALL_FORMAT, findLinked };
-    const origin = await this.#options.originOf(from);
+    const origin = this.#options.originOf(from);
     const made = await ingest.unencoded(body, { ...request, ...target, origin }, client);
     return { ...made, command: made.command as Command & CommandOf<Type> };
   }

@@ -162,7 +162,6 @@ export class ModelNode {
   #cluster(): ArchiveCluster {
     const { scheduler, volumes, others, losesAnswer } = this.#site;
     return {
-      hasPositions: () => true,
       record: () => this.#record,
       catchUp: async () => {
         await this.#pause();

@@ -114,13 +114,12 @@ test('a person who enters a room with a draft gets it, and a further draft is no
   assert.equal(await reports({ ...draft, draft: 'second' }), '');
 });
 
-test('the previous format stores no index of a change, and has no feed', async (t) => {
+test('format 8 stores no index of a change, and the feed still lists the context', async (t) => {
   const { site } = await start(t);
   const { format } = site;
   site.format = FACTS_FORMAT;
   assert.equal(site.run(context, said()), 'ok');
   assert.equal(site.header(context)?.changeIndex, undefined);
-  await assert.rejects(site.page('0'), { code: 'raft_unavailable' });
   site.format = format;
   site.forgetRecent();
   assert.equal((await site.pages('0')).changes.length, 1);

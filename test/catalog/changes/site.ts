@@ -113,7 +113,7 @@ export class Site {
   /** One page, as the route reads it. */
   async page(cursor: string | null, query = EVERYTHING, node: 0 | 1 = 0) {
     const changes = this.nodes[node];
-    const { bookmark, isReset } = await changes.start(cursor, query);
+    const { bookmark, isReset } = changes.start(cursor, query);
     const page: ChangesPage = await changes.page(bookmark, query, () => 'client');
     return { ...page, isReset, cursor: changes.cursorOf(page.bookmark, query) };
   }
@@ -153,7 +153,6 @@ export class Site {
       },
       network: this.#network(self),
       isLed: (group) => !this.leaderless.has(group),
-      commandFormat: () => this.format,
       clusterId: () => this.clusterId,
       now: () => this.now,
       timeoutMs: 60_000,

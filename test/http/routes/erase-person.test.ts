@@ -49,11 +49,9 @@ test('a write that began before an erasure by a filter creates no context that m
   );
 });
 
-test('an erasure sets no fence by age, or during an upgrade', async (t) => {
+test('an erasure sets no fence by age', async (t) => {
   const propose = t.mock.method(node.router, 'propose');
   assert.equal((await erase('prefix=none-&updated_before=2020-01-05')).status, 204);
-  t.mock.method(store, 'keepsPeople', async () => false);
-  assert.equal((await erase('prefix=none-')).status, 204);
   assert.equal(propose.mock.callCount(), 0);
 });
 
@@ -63,9 +61,4 @@ test('an erasure warns only if it covers a context that is older than authors', 
   await store.put('old-1', {});
   assert.deepEqual(await erase('user=bob&prefix=new-'), { status: 204, isWarned: false });
   assert.deepEqual(await erase('user=bob'), { status: 204, isWarned: true });
-});
-
-test('an erasure by user_id alone warns, also if the upgrade ends meanwhile', async (t) => {
-  t.mock.method(store, 'keepsPeople').mock.mockImplementationOnce(async () => false);
-  assert.deepEqual(await erase('user=cy&prefix=new-'), { status: 204, isWarned: true });
 });

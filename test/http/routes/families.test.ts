@@ -138,7 +138,7 @@ test('keep_id with if_version can be repeated, and spares later messages', async
   );
 });
 
-test('family and if_version are refused where they would be ignored, and during an upgrade', async (t) => {
+test('family and if_version are refused where they would be ignored', async () => {
   await as(
     {},
     `PUT ~ {} => 201
@@ -146,14 +146,6 @@ test('family and if_version are refused where they would be ignored, and during 
     DELETE ~${FAMILY}&keep_id=true => 400 path: family
     DELETE ~?purge=true&if_version=0 => 400 path: if_version
     DELETE ~?purge=true&keep_id=true&if_version=-1 => 400 path: if_version`,
-    'refused',
-  );
-  t.mock.method(node.store, 'keepsPeople', async () => false);
-  await as(
-    {},
-    `DELETE ~${FAMILY} => 400 path: family
-    DELETE ~?purge=true&keep_id=true&if_version=0 => 400 path: if_version
-    GET ~ => 200 status: active`,
     'refused',
   );
 });

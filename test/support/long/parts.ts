@@ -51,6 +51,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'archiver/stray-node',
       'archiver/upgrade',
       'archiver/upgrade-facts',
+      'archiver/upgrade-positions',
       'cli/archive',
       'cli/audit',
       'cli/cli',

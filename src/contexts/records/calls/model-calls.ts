@@ -91,14 +91,6 @@ export function asCounted(usage: Usage): Usage | undefined {
   return counted && { ...usage, ...counted };
 }
 
-/** For a cluster before POSITION_FORMAT. */
-export function withoutCount(usage: Usage): Usage {
-  const result = resultOf(usage);
-  if (result?.counted === undefined) return usage;
-  const { counted: _counted, ...others } = result;
-  return withResult(usage, others);
-}
-
 /** A call that the upstream did not take has a row, and is in no sum. */
 export function isRefused(usage: Usage): boolean {
   return resultOf(usage)?.isRefused === true;
