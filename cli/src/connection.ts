@@ -75,8 +75,7 @@ export async function transportOf(command: Command, tenant: string | undefined):
 
 async function clientOptionsOf(command: Command): Promise<ClientOptions> {
   const { urls, apiKey, fetch } = await connectionOf(command);
-  // Loading undici would cost most commands more than it saves.
-  return { baseUrl: urls, apiKey, fetch: fetch ?? globalThis.fetch, onRetry: waiting.onRetry };
+  return { baseUrl: urls, apiKey, fetch, onRetry: waiting.onRetry };
 }
 
 export interface Session {
@@ -111,6 +110,7 @@ export interface Connection {
   /** Empty: none. */
   readonly apiKey: string;
   /** undefined: that of Node. */
+  /** Without one, the client loads undici, which costs most commands more than it saves. */
   readonly fetch?: typeof globalThis.fetch | undefined;
 }
 
@@ -132,7 +132,7 @@ export async function connectionOf(command: Command): Promise<Connection> {
   waiting.watchRequests();
   // Node's own fetch would ask the proxy for this machine.
   const avoidsProxy = globalAgent.options.proxyEnv !== undefined && urls.every((url) => /^(?:localhost|127\.[\d.]+|\[::1\])$/.test(new URL(url).hostname));
-  return { urls, apiKey, fetch: ca === undefined && cert === undefined && !avoidsProxy ? undefined : await fetchWith(files) };
+  return { urls, apiKey, fetch: ca === undefined && cert === undefined && !avoidsProxy ? globalThis.fetch : await fetchWith(files) };
 }
 
 /** Node's own fetch takes no certificates. */

@@ -1,5 +1,6 @@
 /** The client's transport: connections to a scripted server, and the waits between attempts. */
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import {
@@ -13,7 +14,7 @@ import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { runInNewContext } from 'node:vm';
 import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib';
-import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
+import { Agent, getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
 import { quicken } from '../../sdk/src/client/quicken.ts';
 import { createClient, type ClientOptions, type FastpacaError } from '../../sdk/src/index.ts';
 import { listen } from '../support/ports.ts';
@@ -165,6 +166,36 @@ for (const [name, way] of Object.entries({ fetch: { fetch }, undici: {} })) {
         assert.equal(await call('/any', { baseUrl: proxy }), LONG);
       });
     }
+
+    test('a redirect stays within HTTP', async (t) => {
+      const location = 'data:application/json,7';
+      const proxy = await serve(t, (_, response) => response.writeHead(302, { location }).end());
+      await assert.rejects(call('/any', { baseUrl: proxy }), { code: 'unreachable' });
+    });
+
+    test('an empty answer may be called compressed', async (t) => {
+      const headers = { 'content-encoding': 'gzip', 'content-length': 0 };
+      const proxy = await serve(t, (_, response) => response.writeHead(404, headers).end());
+      await assert.rejects(call('/any', { baseUrl: proxy }), { status: 404 });
+    });
+
+    test('an interceptor sees each call in the context of its caller', async (t) => {
+      const before = getGlobalDispatcher();
+      t.after(() => setGlobalDispatcher(before));
+      const caller = new AsyncLocalStorage<string>();
+      const seen = new Set<boolean>();
+      const watching = new Agent().compose((dispatch) => (options, handler) => {
+        seen.add(options.path === `/v1/contexts/${caller.getStore()}/messages`);
+        return dispatch(options, handler);
+      });
+      setGlobalDispatcher(watching);
+      const proxy = await serve(t, (_, response) => response.writeHead(201, JSON_TYPE).end('{}'));
+      const client = createClient({ baseUrl: proxy, ...way });
+      const append = (id: string) => client.context(id).append({ role: 'user', content: 'Hi' });
+      const ids = Array.from({ length: 300 }, (_, i) => `c${i}`);
+      await Promise.all(ids.map((id) => caller.run(id, append, id)));
+      assert.deepEqual([...seen], [true]);
+    });
 
     test('a repeated header has all its values', async (t) => {
       const headers = { 'x-request-id': ['a', 'b'] };

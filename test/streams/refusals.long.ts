@@ -91,6 +91,8 @@ describe('a node with a key and room for one stream', () => {
     const [called, upgraded] = [await rest(`${url}/v1/contexts/c/streams`, bearer(KEY)), await upgrade(`${url}/v1/contexts/c/streams`, bearer(KEY))];
     const code = ({ body, ...rest }: Refused) => ({ ...rest, error: body['error'] });
     assert.deepEqual(code(upgraded), code(called));
+    // The client of 0.3.0 asks for this WebSocket, and goes on by HTTP if it is refused.
+    assert.equal((await upgrade(`${url}/v1/calls`, {})).status, 404);
     assert.deepEqual(code(upgraded), { status: 404, error: 'not_found', contentType: 'application/json; charset=utf-8', authenticate: null, canRetry: false });
   });
 
