@@ -12,14 +12,12 @@
  *   is current, and the format is too old       is refused: only an operator can help
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { COMMAND_FORMAT } from '../contexts/index.ts';
+import { COMMAND_FORMAT, SERVED_FORMAT_MIN } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import type { TopologyView } from './topology-view.ts';
 
-/** The command format of the previous release, at which a rolling upgrade begins. */
-export const SERVED_FORMAT_MIN = 9;
 const RETRY_MS = 20;
 
 interface FormatGateOptions {

@@ -1,9 +1,9 @@
 /** The command format that requests get, by what a node knows of its cluster. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FormatGate, SERVED_FORMAT_MIN } from '../../src/cluster/format-gate.ts';
+import { FormatGate } from '../../src/cluster/format-gate.ts';
 import { foundingTopology, type Topology } from '../../src/cluster/topology.ts';
-import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, SERVED_FORMAT_MIN } from '../../src/contexts/index.ts';
 
 const NOT_APPLIED = { code: 'raft_unavailable', fields: { outcome: 'not_applied' } };
 const OLDER = SERVED_FORMAT_MIN - 1;

@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import type { Topology } from '../../src/cluster/topology.ts';
 
 await import('./later/register.ts');
-const { FormatGate, SERVED_FORMAT_MIN } = await import('../../src/cluster/format-gate.ts');
-const { COMMAND_FORMAT } = await import('../../src/contexts/index.ts');
+const { FormatGate } = await import('../../src/cluster/format-gate.ts');
+const { COMMAND_FORMAT, SERVED_FORMAT_MIN } = await import('../../src/contexts/index.ts');
 
 test('the format of the previous release is served, and confirmed for each request', async () => {
   const formats = { command: SERVED_FORMAT_MIN };

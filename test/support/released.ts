@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { SERVED_FORMAT_MIN } from '../../src/cluster/format-gate.ts';
+import { SERVED_FORMAT_MIN } from '../../src/contexts/index.ts';
 import RELEASES from './releases.json' with { type: 'json' };
 
 /** The commit of each release, by its command format. */

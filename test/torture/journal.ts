@@ -72,10 +72,7 @@ const FAILOVER_COURSES = [
 ];
 const FAILOVERS = [...FAILOVER_COURSES, ...LOSSES, 'failover repaired' as const];
 const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, FAILOVERS, CHECKS, FEED_CHECKS].flat();
-const OPTIONAL = new Set<Event>([
-  ...FAILOVER_COURSES,
-  'feed reports a restore',
-]);
+const OPTIONAL = new Set<Event>([...FAILOVER_COURSES, 'feed reports a restore']);
 export const REQUIRED = EVENTS.filter((event) => !OPTIONAL.has(event));
 export type Event = (typeof EVENTS)[number];
 export type Loss = (typeof LOSSES)[number];

@@ -28,7 +28,7 @@ export function withChangeIndex(stored: Rows, entry: AppliedEntry): Outcome {
   const { context } = command;
   if (outcome.header === null) return outcome;
   const last = stored.header(context)?.changeIndex;
-  // Replicas of the previous release cannot decode the field.
+  // Replicas of 0.2.0 cannot decode the field.
   if (last === undefined && format < POSITION_FORMAT) return outcome;
   const changeIndex = isChange(stored, command, outcome) ? index : last;
   if (changeIndex === undefined || changeIndex === outcome.header.changeIndex) return outcome;

@@ -201,7 +201,7 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   return { ...progress('restored'), events, writes, header, config };
 }
 
-/** Replicas of the previous release cannot decode an ownership, and refuse it. */
+/** Replicas of 0.2.0 cannot decode an ownership, and refuse it. */
 function isKnownIn(format: number, { ownership }: ContextConfig): boolean {
   return ownership === undefined || format >= POSITION_FORMAT;
 }
