@@ -2,10 +2,10 @@
  * Contexts of the groups this node leads that the archive is behind on. Reads them from replicated state and proposes
  * what is archived. Keeps nothing that a flush needs, so a restart or a new leader continues from the same rows.
  */
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, isCold, isEdit, isPending, lacksCalls, Removals, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
 import { decoded } from '../src/base/codec.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
+import { JOBS, slices } from '../src/base/time-slices.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
 import { callsFrom, unarchivedCalls, withPrices, type CallPrices, type CallSlice, type PricedCall } from './model-calls.ts';
 import type { GroupWriter } from './positions/group-writer.ts';
@@ -14,8 +14,6 @@ import { Trims } from './trims.ts';
 import type { LossKeeper } from './repair/loss-keeper.ts';
 
 const PAGE = 500;
-/** Message rows read in one turn of the event loop. */
-const ROWS_PER_TURN = 64;
 /** Compactions in one slice; the rest follow in later ones. */
 const COMPACTIONS_MAX = 1000;
 /** Reading more cuts costs more than a scan of the compactions. */
@@ -261,7 +259,6 @@ class MessageReader {
   private readonly removals: Removals;
   private countLeft: number;
   private bytesLeft: number;
-  private reads = 0;
 
   constructor({ rowsOf, renderMessage }: ArchiveNode, context: string, { countMax, bytesMax }: Pick<SliceBounds, 'countMax' | 'bytesMax'>) {
     this.rows = rowsOf(context);
@@ -283,7 +280,7 @@ class MessageReader {
 
   /** False if hot storage does not have the message. */
   async add(seq: number): Promise<boolean> {
-    await this.turn();
+    if (slices.isOver) await slices.next(JOBS);
     // Cached removals may be older than the row. That is safe: a removed message is never edited again.
     const removedVersion = this.removals.versionOf(seq);
     const row = this.rows.get('message', this.context, seq);
@@ -293,11 +290,6 @@ class MessageReader {
     this.bytesLeft -= message.body.length;
     this.messages.push(message);
     return true;
-  }
-
-  /** Call before each read. */
-  async turn(): Promise<void> {
-    if (++this.reads % ROWS_PER_TURN === 0) await yieldToEventLoop();
   }
 }
 
@@ -309,7 +301,7 @@ async function changes(reader: MessageReader, header: ContextHeader, { fromSeq, 
   const edited = new Set<number>();
   let taken: SeqRanges = [];
   for (let number = cuts.first(({ version }) => version > afterVersion); number <= header.cutCount; number++) {
-    await reader.turn();
+    if (slices.isOver) await slices.next(JOBS);
     const cut = cuts.at(number);
     if (cut === null || !isEdit(cut.kind)) continue;
     if (reader.isFull) return { removed, upto: cut.version - 1 };

@@ -9,7 +9,6 @@
  *
  * Messages are read from the archive, since they may be trimmed. Calls and labels come from the node.
  */
-import { setImmediate } from 'node:timers/promises';
 import type { ContextSlice } from '../backlog.ts';
 import type { ArchiveOptions } from '../options.ts';
 import { isBlocked, type Queryable } from '../postgres.ts';
@@ -17,6 +16,7 @@ import { eraseCallsBefore } from '../model-calls.ts';
 import { writeBatch } from '../writer.ts';
 import { fillMessages, type UnfilledRange } from './fill-messages.ts';
 import { SWITCH_VIEWS } from './views.ts';
+import { JOBS, slices } from '../../src/base/time-slices.ts';
 
 const LISTED_CONTEXTS = 2000;
 const RANGE_MESSAGES = 256;
@@ -132,7 +132,7 @@ export class Backfill {
       if (batch.length > 0) await writeBatch(client, batch.splice(0));
     };
     for (const context of contexts) {
-      await setImmediate();
+      if (slices.isOver) await slices.next(JOBS);
       for await (const slice of backlog.allCalls(context)) {
         // A batch has one slice of a context.
         if (batch.at(-1)?.context === context || calls >= BATCH_CALLS) await flush();

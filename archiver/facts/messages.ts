@@ -10,7 +10,7 @@ import {
   PartRole,
   toolNameOf,
 } from '../../src/messages/tool-parts.ts';
-import { TimeSlices } from '../../src/base/time-slices.ts';
+import { JOBS, slices } from '../../src/base/time-slices.ts';
 import {
   COPY_MARK,
   decodeMessageHead,
@@ -22,7 +22,6 @@ import {
 import type { ArchivedMessage } from '../archived-rows.ts';
 import { int8Array, storableText } from '../parameters.ts';
 
-const SLICE_MS = 2;
 const KINDS = { [PartRole.call]: 'call', [PartRole.result]: 'result', [PartRole.both]: 'both' };
 
 export interface SourceMessage extends Omit<ArchivedMessage, 'version'> {
@@ -68,10 +67,9 @@ interface MessageFacts<Message = SourceMessage> {
 export async function messageFacts<Message extends SourceMessage>(
   messages: readonly Message[],
 ): Promise<MessageFacts<Message>[]> {
-  const slices = new TimeSlices(SLICE_MS);
   const facts: MessageFacts<Message>[] = [];
   for (const message of messages) {
-    if (slices.isOver) await slices.next();
+    if (slices.isOver) await slices.next(JOBS);
     const { seq, origin } = message;
     const body = asObject(parseOr(textOf(message.body), null));
     const head = decodeMessageHead(message.rowHead);

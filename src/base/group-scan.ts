@@ -1,9 +1,10 @@
 /** Reads headers of the groups that this node has begun to lead, so that a job finds its work. */
 import type { Job } from './job.ts';
+import { JOBS, slices } from './time-slices.ts';
 
-/** Headers that are read at once, and the pause after them: some 10,000 a second. */
+/** Headers that are read at once. */
 const SCAN_ROWS = 100;
-const SCAN_PAUSE_MS = 10;
+const FULL_POLL_MS = 10;
 
 export type HeaderReader = (
   group: number,
@@ -48,8 +49,12 @@ export class GroupScan {
 
   async #scan(group: number): Promise<void> {
     const { job, headers, leads, isFull, visit } = this.#options;
-    for (let from = {}; !job.isClosed && leads(group); await job.pause(SCAN_PAUSE_MS)) {
-      if (isFull()) continue;
+    for (let from = {}; !job.isClosed && leads(group);) {
+      if (isFull()) {
+        await job.pause(FULL_POLL_MS);
+        continue;
+      }
+      if (slices.isOver) await slices.next(JOBS);
       const page = await headers(group, { ...from, limit: SCAN_ROWS });
       if (job.isClosed) return;
       for (const { context, header } of page) visit(group, context, header);

@@ -8,7 +8,7 @@ import { decoded } from '../base/codec.ts';
 import type { IdRange, Storage } from '../storage/index.ts';
 import { compareIds, type Position, type ListSelection } from '../queries/index.ts';
 import { inTurns } from '../base/in-turns.ts';
-import { TimeSlices } from '../base/time-slices.ts';
+import { slices } from '../base/time-slices.ts';
 
 /** Rows read for one page: if a filter matches few of them, the page ends early. */
 const SCAN_ROWS_MAX = 10_000;
@@ -18,8 +18,6 @@ const GROUPS_AT_ONCE = 8;
 const READ_ROWS_MAX = 64;
 /** Rows of one read when all that match are needed. */
 const MATCHING_ROWS = 256;
-/** Synchronous reads by metadata in one turn of the event loop. An append needs several turns. */
-const SLICE_MS = 0.5;
 
 /** Rows of the groups on this node, current to the last applied entry. */
 export type ListedRows = Pick<Storage, 'contexts' | 'contextsOfTerm' | 'get'>;
@@ -27,6 +25,8 @@ export type ListedRows = Pick<Storage, 'contexts' | 'contextsOfTerm' | 'get'>;
 export interface ScanQuery extends ListSelection {
   readonly after: Position | null;
   readonly limit: number;
+  /** See ClientName. */
+  readonly client?: string;
 }
 
 export interface Found {
@@ -49,12 +49,11 @@ interface GroupScan {
 
 /** The first contexts of the query after `query.after`, in id order. */
 export async function findById(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
-  const { after, limit, prefix, terms } = query;
+  const { after, limit, prefix, terms, client = '' } = query;
   const first = Math.min(READ_ROWS_MAX, Math.ceil((limit * 1.5) / groups.length) + 2);
   const scans: GroupScan[] = [];
-  const slices = terms.length === 0 ? null : new TimeSlices(SLICE_MS);
   await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
-    while (slices?.isOver) await slices.next();
+    if (slices.isOver) await slices.next(client);
     let own = terms.length === 0 ? null : GroupTerms.read(rows, group, terms);
     // Pages end differently for each term, which would show which is rarer outside the prefix.
     if (own !== null && terms.length > 1 && plainId(prefix) !== '') own = (await own.rarestWithin(prefix, READ_ROWS_MAX)).match;
@@ -66,7 +65,7 @@ export async function findById(rows: ListedRows, groups: readonly number[], quer
   let seen = 0;
   for (;;) {
     await inTurns(scans.filter(({ found, isEnded }) => found.length === 0 && !isEnded), GROUPS_AT_ONCE, async (scan) => {
-      while (slices?.isOver) await slices.next();
+      if (slices.isOver) await slices.next(client);
       await readMore(rows, scan, query);
     });
     // Up to the first id at which the rows of a group run out, all ids are known.

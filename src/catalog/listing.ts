@@ -10,6 +10,7 @@ import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { rowsOf } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/context-id.ts';
+import { slices } from '../base/time-slices.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from './all-groups.ts';
 import { findById, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position, withTextsAndLinks, messageRow, renderContext, renderMessage, timestamp, withField, joined, type Consistency, type ListQuery, type ListSelection } from '../queries/index.ts';
@@ -26,9 +27,7 @@ export const PAGES_PER_CLIENT_MAX = 1;
 /** Pages in the queue; beyond it the answer is `overloaded`. */
 const PAGES_WAITING_MAX = 128;
 export const PAGES_WAITING_PER_CLIENT_MAX = 64;
-/** Contexts rendered in one turn of the event loop. */
-const RENDER_ROWS = 16;
-/** Cold contexts of a page that are read together. It divides RENDER_ROWS, and all pages fit into the archive's queue. */
+/** Cold contexts of a page that are read together. All pages fit into the archive's queue. */
 const IMAGES_AT_ONCE = 4;
 
 export interface ListingOptions {
@@ -116,7 +115,7 @@ export class Listing {
     const contexts: { position: Position; json: Buffer }[] = [];
     let bytes = 0;
     for (let i = 0; i < positions.length; i += IMAGES_AT_ONCE) {
-      if (i > 0 && i % RENDER_ROWS === 0) await new Promise<void>((resolve) => setImmediate(resolve));
+      if (slices.isOver) await slices.next(query.client);
       const loading = positions.slice(i, i + IMAGES_AT_ONCE).map(async (position) => ({ position, json: await this.load(position.id, query) }));
       for (const { position, json } of await Promise.all(loading)) {
         if (json === null) continue;

@@ -5,7 +5,7 @@
  * depends on contexts outside the prefix.
  */
 import { decoded } from '../base/codec.ts';
-import { TimeSlices } from '../base/time-slices.ts';
+import { slices } from '../base/time-slices.ts';
 import { decodeListedHeader, plainId, storedId, tenantOf } from '../contexts/index.ts';
 import { contextsWithin, GroupTerms, hasStatus, listedHeaderOf, timeOf } from './context-scan.ts';
 import type { Candidates, Found, ListedRows, ScanQuery } from './context-scan.ts';
@@ -28,7 +28,6 @@ import { mergeLists } from './indexes/merge.ts';
 const FEW = 16;
 /** Contexts that a walk may pass over in a row. */
 const MISSES_MAX = 256;
-const SLICE_MS = 2;
 
 type TimeQuery = ScanQuery & { readonly order: TimeOrder };
 
@@ -65,7 +64,7 @@ class TimeSearch {
   readonly #query: TimeQuery;
   readonly #scope: string;
   readonly #firstRows: number;
-  readonly #slices = new TimeSlices(SLICE_MS);
+  readonly #client: string;
 
   constructor(sources: Sources, query: TimeQuery, firstRows: number) {
     const { prefix, terms, status } = query;
@@ -75,6 +74,7 @@ class TimeSearch {
     this.isWholeList = plainId(prefix) === '' && terms.length === (app === undefined ? 0 : 1);
     this.#sources = sources;
     this.#query = query;
+    this.#client = query.client ?? '';
     this.#firstRows = firstRows;
   }
 
@@ -83,7 +83,7 @@ class TimeSearch {
     const { rows, indexes } = this.#sources;
     const { prefix, terms, after } = this.#query;
     if (this.isWholeList) return yield* this.#ofMany(group, current, null);
-    while (this.#slices.isOver) await this.#slices.next();
+    if (slices.isOver) await slices.next(this.#client);
     const match = GroupTerms.read(rows, group, terms);
     if (match === null && terms.length > 0) return;
     const some: Candidates =
@@ -110,7 +110,7 @@ class TimeSearch {
     let misses = 0;
     try {
       for await (const position of index === undefined ? [] : this.#walk(index)) {
-        while (this.#slices.isOver) await this.#slices.next();
+        if (slices.isOver) await slices.next(this.#client);
         after = position;
         misses = isListed(position.id) ? 0 : misses + 1;
         if (misses === 0) yield position;
@@ -150,7 +150,7 @@ class TimeSearch {
     const first: Position[] = [];
     for await (const page of pages) {
       for (const { context: id, header: row } of page) {
-        while (this.#slices.isOver) await this.#slices.next();
+        if (slices.isOver) await slices.next(this.#client);
         const header = row
           ? decoded(decodeListedHeader(row))
           : listedHeaderOf(this.#sources.rows, group, id);

@@ -7,6 +7,7 @@ import { Job, reasonOf } from '../base/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
+import { JOBS, slices } from '../base/time-slices.ts';
 import { decodeConfig, draftDueAt, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply } from '../contexts/index.ts';
 import { encodeForCluster, type Router } from '../replication/index.ts';
 import type { Indexes } from '../catalog/index.ts';
@@ -16,9 +17,8 @@ import type { Logger } from '../telemetry/log.ts';
 const SCAN_INTERVAL_MS = 5000;
 /** Groups scanned at a time, so that their deletions of drafts share a sync. */
 const GROUPS_AT_ONCE = 8;
-/** Contexts read at once, and the pause after them: some 10,000 a second in all groups. */
+/** Contexts read at once. */
 const PAGE = 100;
-const PAGE_PAUSE_MS = 80;
 /** Renewals that are remembered. A draft whose renewal was evicted expires by its last chunk. */
 const RENEWALS_MAX = 50_000;
 
@@ -131,13 +131,13 @@ export class Expiry {
     for (let after: string | undefined; !this.job.isClosed; ) {
       const page: readonly string[] = await this.options.storage.listed(group, table, { ...(after === undefined ? {} : { after }), limit: PAGE });
       for (const context of page) {
+        if (slices.isOver) await slices.next(JOBS);
         if (this.job.isClosed) break;
         dueAt = Math.min(dueAt, await expire(context));
       }
       after = page.at(-1);
       // A page of drafts has a context once, whatever the number of its rows.
       if (after === undefined || (table === 'expiring' && page.length < PAGE)) break;
-      await this.job.pause(PAGE_PAUSE_MS);
     }
     return dueAt;
   }

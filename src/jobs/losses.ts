@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import type { ImageKey, LossKeeper } from '../../archiver/index.ts';
 import { groupOf } from '../base/context-id.ts';
-import { TimeSlices } from '../base/time-slices.ts';
+import { JOBS, slices } from '../base/time-slices.ts';
 import {
   encodeHeader,
   hasImage,
@@ -30,7 +30,6 @@ import type { Logger } from '../telemetry/log.ts';
 
 /** Of one command, so that other writes of the group need not wait for it. Its last row may exceed it. */
 const STEP_BYTES = 256 * 1024;
-const SLICE_MS = 2;
 
 type Step = Pick<CommandOf<'salvage'>, 'gone' | 'rows'>;
 
@@ -45,7 +44,6 @@ export interface LossesOptions {
 
 export class Losses implements LossKeeper {
   readonly #options: LossesOptions;
-  readonly #slices = new TimeSlices(SLICE_MS);
 
   constructor(options: LossesOptions) {
     this.#options = options;
@@ -82,7 +80,7 @@ export class Losses implements LossKeeper {
       for (;;) {
         const step = steps.next();
         if (step.done === true) return step.value;
-        while (this.#slices.isOver) await this.#slices.next();
+        if (slices.isOver) await slices.next(JOBS);
       }
     } catch (error) {
       logger.error({ type: 'salvage_failed', context_id: context, err: error }, 'salvage failed');

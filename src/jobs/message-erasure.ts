@@ -2,15 +2,13 @@
  * Erases single messages of a context that goes on: finds the rows that hold their content, and replaces them through the log.
  * Erasure (erasure.ts) starts it, and then cleans the files of all replicas.
  */
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeErasures, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, PURGE_STEP_ROWS_MAX, replacementKey, type CommandOf, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
 import { headerOf, keyPages, type Storage } from '../storage/index.ts';
+import { JOBS, slices } from '../base/time-slices.ts';
 
 /** Rows without content are small; those of messages with many tool results less so. */
 const STEP_BYTES_MAX = 256 * 1024;
-/** Message rows read in one turn of the event loop. */
-const ROWS_PER_TURN = 16;
 
 export type ErasedRows = Pick<Storage, 'get' | 'keys'>;
 
@@ -69,9 +67,8 @@ class MessageErasure {
 
   private async eraseContents(table: 'message' | 'former' | 'replacement', from: number, end: number): Promise<void> {
     const { storage, group, context } = this.options;
-    let read = 0;
     await this.each(table, { from, end }, async (key) => {
-      if (++read % ROWS_PER_TURN === 0) await yieldToEventLoop();
+      if (slices.isOver) await slices.next(JOBS);
       const row = decodeMessageRow(storage.get(group, table, context, key));
       if (row === null || row.isErased === true) return;
       // First, because after an interruption nothing else tells the calls.

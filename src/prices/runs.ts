@@ -1,5 +1,5 @@
 /** Runs: the priced sums of a context's model calls with one day and one model. */
-import type { TimeSlices } from '../base/time-slices.ts';
+import { slices } from '../base/time-slices.ts';
 import { dayOf } from '../base/time.ts';
 import {
   asCounted,
@@ -114,19 +114,20 @@ function emptyRun(model: string, atMs: number): Run {
 
 export interface Pricing {
   readonly prices: Prices;
-  readonly slices: TimeSlices;
+  /** The client whose turns it takes. */
+  readonly client: string;
 }
 
 /** `usesSettings`: a call of an early format got its model from the context's settings. */
 export async function readRuns(
   calls: BilledCalls,
   range: TimeRange,
-  { prices, slices }: Pricing,
+  { prices, client }: Pricing,
 ): Promise<{ runs: readonly Run[]; usesSettings: boolean }> {
   const runs = new Runs();
   let usesSettings = false;
   for (let key = calls.end - 1; key >= calls.first; key--) {
-    if (key < calls.end - CALLS_AT_ONCE && slices.isOver) await slices.next();
+    if (key < calls.end - CALLS_AT_ONCE && slices.isOver) await slices.next(client);
     const call = calls.at(key)?.call;
     // Erased meanwhile.
     if (call === undefined) return { runs: [], usesSettings };

@@ -8,6 +8,7 @@ import { encodeConfig, encodeHeader, type ContextHeader, type Rows } from '../co
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { ServiceThread } from '../base/threads.ts';
 import { stopping } from '../base/errors.ts';
+import { slices } from '../base/time-slices.ts';
 import type { Answer, LongAnswer, LongRead, Question } from './long-reads-worker.ts';
 import type { ReadResult, ReadVerb } from '../queries/index.ts';
 
@@ -60,8 +61,8 @@ export class LongReads {
     const leave = await this.queue.enterWithin(request.deadline - performance.now(), request.client);
     try {
       // Throws if the client has disconnected.
-      request.client();
-      return await this.readNow(rows, request);
+      const client = request.client();
+      return await this.readNow(rows, request, client);
     } finally {
       leave();
     }
@@ -72,14 +73,15 @@ export class LongReads {
     return this.thread.close(stopping());
   }
 
-  private async readNow(rows: Rows, { id, verb, fetched }: LongReadRequest): Promise<ReadResult | null> {
+  private async readNow(rows: Rows, { id, verb, fetched }: LongReadRequest, client: string): Promise<ReadResult | null> {
     const config = rows.config(id);
     const header = rows.header(id);
     if (config === undefined || header === undefined) return null;
     const { port1, port2 } = new MessageChannel();
     const signal = new Int32Array(new SharedArrayBuffer(4));
     let failure: unknown = null;
-    const serve = (question: Question): void => {
+    const serve = async (question: Question): Promise<void> => {
+      if (slices.isOver) await slices.next(client);
       let answer: Answer;
       try {
         answer = { value: answerTo(question, { rows, id, header, fetched }) };
@@ -91,8 +93,7 @@ export class LongReads {
       Atomics.store(signal, 0, 1);
       Atomics.notify(signal, 0);
     };
-    // One answer in each turn of the event loop: the port would deliver the next question in the same one.
-    port1.on('message', (question: Question) => setImmediate(serve, question));
+    port1.on('message', (question: Question) => void serve(question));
     try {
       const { body, ...rest } = await this.thread.ask({ id, verb, config: encodeConfig(config), header: encodeHeader(header), port: port2, signal }, [port2]);
       return { ...rest, body: Buffer.from(body.buffer, body.byteOffset, body.byteLength) };

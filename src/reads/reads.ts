@@ -11,6 +11,7 @@ import { DamageError } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
+import { slices } from '../base/time-slices.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
 import { type Consistency, type Freshness, type ReadResult, type ReadVerb, type WindowAnswer, contextNotFound } from '../queries/index.ts';
 import { needsOfRead } from './read-ahead.ts';
@@ -53,7 +54,6 @@ export class ContextReads {
   private readonly recall: WindowRecall;
   private readonly options: ContextReadsOptions;
   private readonly requests: PeerRequests<ReadRequest, WindowAnswer>;
-  private sliceTurn: Promise<void> = Promise.resolve();
 
   constructor(options: ContextReadsOptions) {
     this.options = options;
@@ -94,7 +94,8 @@ export class ContextReads {
       if (!router.hosts(group)) return null;
       const isFresh = consistency === 'stale' || (afterVersion !== undefined && this.versionOf(id) >= afterVersion);
       if (!isFresh && !(await router.barrier(group, timeoutMs))) return null;
-      if (verb.verb === 'slice') await this.nextSlice();
+      const isLongWork = verb.verb === 'slice' || verb.verb === 'piece';
+      if (isLongWork) await slices.next(client());
       if (!router.hosts(group)) return null;
       if (!isFresh && afterVersion !== undefined) checkReached(afterVersion, this.versionOf(id));
       const catchUp = async (): Promise<unknown> => consistency !== 'stale' && router.barrier(group, Math.max(1, deadline - performance.now()));
@@ -136,12 +137,6 @@ export class ContextReads {
   private versionOf(id: string): number {
     const header = this.options.machine.rowsOf(id).header(id);
     return isVisible(header) ? header.version : -1;
-  }
-
-  /** Allows one slice in each turn of the event loop, whatever the number of exports. */
-  private nextSlice(): Promise<void> {
-    this.sliceTurn = this.sliceTurn.then(() => new Promise((resolve) => setImmediate(resolve)));
-    return this.sliceTurn;
   }
 }
 

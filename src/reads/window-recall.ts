@@ -1,7 +1,7 @@
 /** Finds the passages of a window on the replica that reads it. The next question finds the log cached. */
-import { setImmediate } from 'node:timers/promises';
 import { nullOn } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
+import { slices as timeSlices } from '../base/time-slices.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { type SearchThreads, type LogSlice, bytesOf, shared } from '../ranking/index.ts';
@@ -144,7 +144,7 @@ async function readBlock(
   const slices: LogSlice[] = [];
   for (let { fromSeq } = range, bytes = 0; fromSeq <= range.toSeq;) {
     if (performance.now() >= deadline || bytes >= bytesMax) return null;
-    await setImmediate();
+    if (timeSlices.isOver) await timeSlices.next(source.client());
     const body = await source.lines({ ...range, fromSeq }, deadline).catch(tolerate);
     if (body === null) return null;
     const { lines, nextSeq } = decodeLines(body);

@@ -2,11 +2,11 @@
  * GET /v1/search/recent: search without an index. It follows the listing by time and searches one
  * context after the other, so it reaches every group in the way that listings and reads do.
  */
-import { setImmediate } from 'node:timers/promises';
 import { storedId, tenantOf } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { isLoss, nullOn } from '../base/errors.ts';
 import { parseForText } from '../base/exact-json.ts';
+import { slices } from '../base/time-slices.ts';
 import { hasPhrase } from '../messages/phrases.ts';
 import type { FoundMessage } from '../ranking/index.ts';
 import { cursorAfter, type Listing } from '../catalog/index.ts';
@@ -98,7 +98,7 @@ export class RecentSearch {
     const isLastPage = page.next_cursor === null || left.length < page.contexts.length;
     while (left.length > 0) {
       // Metadata are searched on this thread.
-      await setImmediate();
+      if (slices.isOver) await slices.next(this.client());
       const batch = left.splice(0, Math.min(CONTEXTS_AT_ONCE, limit - this.results.length));
       const matches = await Promise.all(batch.map((context) => this.search(context)));
       for (const [i, { id, updated_at }] of batch.entries()) {

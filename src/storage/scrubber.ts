@@ -4,6 +4,7 @@
  */
 import { messageOf } from '../base/errors.ts';
 import { Job, type JobLog } from '../base/job.ts';
+import { JOBS, slices } from '../base/time-slices.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Database } from './database.ts';
 import { isIntact, isRowIntact, readLogIndex, slotKey, Space } from './disk-format.ts';
@@ -80,6 +81,7 @@ export class Scrubber {
     if (this.rest.length === 0) this.rest = [...this.options.groups.values()].flatMap(positions).reverse();
     let left = limit;
     while (left > 0 && !this.job.isClosed) {
+      if (slices.isOver) await slices.next(JOBS);
       const position = this.rest.pop();
       if (position === undefined) return;
       const { group, slot } = position;

@@ -3,6 +3,7 @@ import { ApiError } from '../../base/errors.ts';
 import type { FairQueue } from '../../base/fair-queue.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
+import { SHARED, slices } from '../../base/time-slices.ts';
 import { ledgerName, storedId, tenantTerm } from '../../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
@@ -193,7 +194,7 @@ export class Accounts {
     const sharesOf = await calls.open(groups, filter, `metadata.${APP_FIELD}`);
     await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
       for (const share of await sharesOf(group)) {
-        while (calls.slices.isOver) await calls.slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         const app = 'app' in share ? share.app : calls.appOf({ group, context: share.context });
         const account = typeof app === 'string' ? byName.get(app) : undefined;
         if (account !== undefined) add(account, share.runs);
@@ -202,7 +203,7 @@ export class Accounts {
   }
 
   async #addUnpriced(found: readonly Located[], tenant: string): Promise<void> {
-    const { ledger, calls } = await this.#options.readers();
+    const { ledger } = await this.#options.readers();
     const since = dayOf(Date.now()) * DAY_MS;
     const today = { since, until: since + DAY_MS };
     await this.#readAppCalls(found, filterOf(tenant, today), (account, runs) => {
@@ -212,20 +213,19 @@ export class Accounts {
     for (const { account, groups } of found) {
       const query = { ...today, name: ledgerName(tenant, appName(account)) };
       for (const group of groups) {
-        while (calls.slices.isOver) await calls.slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         for (const day of await ledger.days(group, query)) addUnpriced(account, day.unpricedModels);
       }
     }
   }
 
   async #addFollowers(found: readonly Located[], tenant: string): Promise<void> {
-    const { indexes, readers } = this.#options;
-    const { slices } = (await readers()).calls;
+    const { indexes } = this.#options;
     const current = await indexes?.update(groupsOf(found));
     for (const { account, groups } of found) {
       const key = followersKey(tenant, appScope(appName(account)));
       for (const group of groups) {
-        while (slices.isOver) await slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         const kept = current?.get(group)?.rows;
         const followers =
           kept?.isVoid === false
@@ -238,13 +238,12 @@ export class Accounts {
 
   /** For a group without indexes. */
   async #readFollowers(group: number, tenant: string, name: string): Promise<number[]> {
-    const { rows, readers } = this.#options;
-    const { slices } = (await readers()).calls;
+    const { rows } = this.#options;
     const counts = noFollowers();
     const selection = { prefix: storedId(tenant, ''), terms: [appTerm(tenant, name)] };
     for await (const page of contextsWithin(rows, group, selection)) {
       for (const { context: id } of page) {
-        while (slices.isOver) await slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         const context = readContext(rows, group, id);
         const entry = context && describe(context).entry;
         if (isFollower(entry)) counts[entry.follows] = (counts[entry.follows] ?? 0) + 1;
@@ -254,11 +253,11 @@ export class Accounts {
   }
 
   async #addLedger({ account, groups }: Located, query: Query, range: TimeRange): Promise<void> {
-    const { ledger, calls } = await this.#options.readers();
+    const { ledger } = await this.#options.readers();
     const name =
       'after' in query ? ledgerName(account.name) : ledgerName(query.appsOf, appName(account));
     for (const group of groups) {
-      while (calls.slices.isOver) await calls.slices.next();
+      if (slices.isOver) await slices.next(SHARED.costs);
       for (const day of await ledger.days(group, { ...range, name })) addTo(account.sum, day);
     }
   }

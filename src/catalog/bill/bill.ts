@@ -22,6 +22,7 @@ import {
   type Usage,
 } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
+import { SHARED, slices } from '../../base/time-slices.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { ALL_GROUPS, readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
 import { withPrices } from '../../reads/index.ts';
@@ -212,7 +213,7 @@ export class Bill {
     const own = [...records].filter(({ atMs, place }) => dayOf(atMs) === day && isOwn(place));
     let nanos = 0;
     for (const { report, atMs } of own) {
-      while (calls.slices.isOver) await calls.slices.next();
+      if (slices.isOver) await slices.next(SHARED.costs);
       nanos += (await this.costOf(report, atMs)).nanos;
     }
     return nanos;
@@ -245,7 +246,7 @@ export class Bill {
   #loadReaders(): Promise<Readers> {
     this.#readers ??= this.#loadPrices().then((prices) => {
       const calls = new GroupCalls(this.#options, prices);
-      return { calls, ledger: new LedgerSums(this.#options.rows, prices, calls.slices) };
+      return { calls, ledger: new LedgerSums(this.#options.rows, prices) };
     });
     return this.#readers;
   }
@@ -270,7 +271,7 @@ export class Bill {
       if (performance.now() > deadline) throw tooLong();
       for (const share of await sharesOf(group)) {
         // Only between contexts, because another group may trim the rows meanwhile.
-        while (calls.slices.isOver) await calls.slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         for (const run of share.runs) {
           // A refusal is billed as no call.
           if (run.calls === 0 && filter.hasFailed !== true) continue;

@@ -9,7 +9,7 @@
  */
 import { decoded } from '../../base/codec.ts';
 import { groupOf } from '../../base/context-id.ts';
-import { TimeSlices } from '../../base/time-slices.ts';
+import { SHARED, slices } from '../../base/time-slices.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
 import {
   billedCalls,
@@ -37,8 +37,6 @@ import {
 } from '../../prices/index.ts';
 
 const READ_ROWS = 256;
-/** Work between two turns of the event loop. */
-const SLICE_MS = 3;
 /** The search for a conversation's last call skips at most so many titles and summaries. */
 const ASIDE_CALLS_MAX = 16;
 const KEPT_KEYS: readonly string[] = ['day', 'model', `metadata.${layout.APP_FIELD}`];
@@ -88,8 +86,6 @@ export interface GroupCallsOptions {
 }
 
 export class GroupCalls {
-  /** Of all sums of this node. */
-  readonly slices = new TimeSlices(SLICE_MS);
   readonly #rows: ListedRows;
   readonly #indexes: IndexReader | undefined;
   readonly #pricing: Pricing;
@@ -97,7 +93,7 @@ export class GroupCalls {
   constructor({ rows, indexes }: GroupCallsOptions, prices: Prices) {
     this.#rows = rows;
     this.#indexes = indexes;
-    this.#pricing = { prices, slices: this.slices };
+    this.#pricing = { prices, client: SHARED.costs };
   }
 
   /** Returns a reader of each group's calls as of now or later. `by`: the key of the bill's rows. */
@@ -155,7 +151,7 @@ export class GroupCalls {
   /** Needs no update of the index, so it writes nothing and stays fast on a full disk. */
   async #ofAppDay(scope: IndexedScope, day: CallFilter): Promise<Share[]> {
     const { group, index, tenant, app } = scope;
-    while (this.slices.isOver) await this.slices.next();
+    if (slices.isOver) await slices.next(SHARED.costs);
     const key = layout.sumsPrefix(tenant) + layout.spanKey(day.since ?? 0) + app;
     const row = index.rows.get(key);
     const kept = row && decoded(layout.SUMS_ROW.decode(row));
@@ -166,7 +162,7 @@ export class GroupCalls {
     };
     add(kept?.runs ?? [], 1);
     for (const context of [...index.rows.changed].filter((id) => tenantOf(id) === tenant)) {
-      while (this.slices.isOver) await this.slices.next();
+      if (slices.isOver) await slices.next(SHARED.costs);
       const { entry } = index.known(context);
       if (entry?.app === app) add(entry.calls.runs, -1);
       const name = this.appOf({ group, context });
@@ -191,7 +187,7 @@ export class GroupCalls {
       for (const { key, value } of page) {
         const own = key.slice(layout.TIME_LENGTH);
         if (scope.app !== null && own !== scope.app) continue;
-        while (this.slices.isOver) await this.slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         const { app, hasOverflowed, runs } = decoded(layout.SUMS_ROW.decode(value));
         const met = runs.filter((run) => meets(run, range));
         for (const run of met) {
@@ -221,7 +217,7 @@ export class GroupCalls {
     const isAll = app === null && range.since === null;
     for await (const page of isAll ? allEntries(scope) : listedInDays(scope, range)) {
       for (const { key, value } of page) {
-        while (this.slices.isOver) await this.slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         const context = storedId(tenant, key);
         const entry = value ? layout.ENTRY_ROW.decode(value) : index.known(context).entry;
         if (entry === null || (app !== null && entry.app !== app)) continue;
@@ -236,7 +232,7 @@ export class GroupCalls {
     const found: Share[] = [];
     for await (const page of contextsOf(this.#rows, group, filter)) {
       for (const { context } of page) {
-        while (this.slices.isOver) await this.slices.next();
+        if (slices.isOver) await slices.next(SHARED.costs);
         const place = { group, context };
         const runs = await this.#within(place, await this.#runsOf(place), filter);
         if (runs.length > 0) found.push({ context, runs });

@@ -4,7 +4,7 @@
  */
 import { decoded } from '../../base/codec.ts';
 import { LruCache } from '../../base/lru-cache.ts';
-import type { TimeSlices } from '../../base/time-slices.ts';
+import { SHARED, slices } from '../../base/time-slices.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import {
   hasCount,
@@ -48,21 +48,19 @@ const NO_MODELS: readonly string[] = [];
 export class LedgerSums {
   readonly #rows: LedgerRows;
   readonly #prices: Prices;
-  readonly #slices: TimeSlices;
   /** By group, span and name. Sums share the days: never change one. */
   readonly #cache = new LruCache<readonly DaySum[]>(DAYS_MAX, (days) => days.length + 1);
 
-  constructor(rows: LedgerRows, prices: Prices, slices: TimeSlices) {
+  constructor(rows: LedgerRows, prices: Prices) {
     this.#rows = rows;
     this.#prices = prices;
-    this.#slices = slices;
   }
 
   async days(group: number, query: LedgerQuery): Promise<DaySum[]> {
     const found: DaySum[] = [];
     for (const span of ledgerSpans(rowsOf(this.#rows, group), query.name)) {
       if (!overlaps(query, span.firstDay, span.endDay)) continue;
-      while (this.#slices.isOver) await this.#slices.next();
+      if (slices.isOver) await slices.next(SHARED.costs);
       const days = await this.#daysOf(group, query.name, span);
       found.push(...days.filter(({ day }) => overlaps(query, day, day + 1)));
     }
@@ -77,7 +75,7 @@ export class LedgerSums {
     const range = { gte: firstDay, lt: endDay, limit: endDay - firstDay };
     const days: DaySum[] = [];
     for (const { key: day, value } of await this.#rows.rows(group, 'ledger', name, range)) {
-      while (this.#slices.isOver) await this.#slices.next();
+      if (slices.isOver) await slices.next(SHARED.costs);
       days.push(this.#sumOf(day, decoded(LEDGER_ROW.decode(value), 'a row of the ledger').entries));
     }
     this.#cache.keep(key, days);

@@ -3,7 +3,7 @@
  * contexts as a listing finds them, and then the changes since that listing began.
  */
 import { inTurns } from '../../base/in-turns.ts';
-import { TimeSlices } from '../../base/time-slices.ts';
+import { SHARED, slices } from '../../base/time-slices.ts';
 import {
   authorTerm,
   isVisible,
@@ -27,8 +27,6 @@ const EXAMINED_MAX = 10_000;
 const FIRST_LIST_ROWS = 32;
 const AUTHORS_AT_ONCE = 256;
 const GROUPS_AT_ONCE = 8;
-/** Reads of pages in one turn of the event loop. An append needs several turns. */
-const SLICE_MS = 1;
 
 /** A context as of now, which may be later than the change that is reported. */
 export interface Change {
@@ -99,7 +97,6 @@ type Candidate = Changed & { readonly mayBePurged: boolean };
 
 export class ReplicaChanges {
   readonly #parts: ReplicaParts;
-  readonly #slices = new TimeSlices(SLICE_MS);
 
   constructor(parts: ReplicaParts) {
     this.#parts = parts;
@@ -172,7 +169,7 @@ export class ReplicaChanges {
           tally.found++;
         }
         if (isFull()) break;
-        while (this.#slices.isOver) await this.#slices.next();
+        if (slices.isOver) await slices.next(SHARED.changes);
       }
       hasMore = isFull();
     }

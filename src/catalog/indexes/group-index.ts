@@ -1,5 +1,5 @@
 /** The indexes of one replica: builds them, follows its changed contexts, and reads their rows. */
-import type { TimeSlices } from '../../base/time-slices.ts';
+import { JOBS, SHARED, slices } from '../../base/time-slices.ts';
 import type { ContextConfig, ModelCall } from '../../contexts/index.ts';
 import type { DerivedRange, DerivedRow, DerivedRows, Storage } from '../../storage/index.ts';
 import { headerOf } from '../../storage/index.ts';
@@ -28,7 +28,6 @@ export interface IndexParts {
   /** Checksum of all that the rows depend on besides the state. */
   readonly basis: number;
   readonly loadPrices: () => Promise<Prices>;
-  readonly slices: TimeSlices;
   readonly mayWrite: () => boolean;
 }
 
@@ -136,11 +135,13 @@ export class GroupIndex {
     contexts: readonly string[],
     { isNew, isComplete }: Record<'isNew' | 'isComplete', boolean>,
   ): Promise<void> {
-    const { slices, basis } = this.#parts;
+    const { basis } = this.#parts;
+    // Listings and bills wait for an update, but not for a build.
+    const client = isNew ? JOBS : SHARED.indexes;
     const batch = new IndexBatch(this.rows, this.counts);
     const stored = isNew ? [] : await this.rows.getMany(contexts.map((id) => ENTRIES + id));
     for (const [i, context] of contexts.entries()) {
-      while (slices.isOver) await slices.next();
+      if (slices.isOver) await slices.next(client);
       await this.#derive(context, batch, ENTRY_ROW.decode(stored[i]));
     }
     const rows = batch.rows();
@@ -153,7 +154,7 @@ export class GroupIndex {
   }
 
   async #derive(id: string, batch: IndexBatch, before: Entry | null): Promise<void> {
-    const { storage, slices, loadPrices } = this.#parts;
+    const { storage, loadPrices } = this.#parts;
     const context = readContext(storage, this.#group, id);
     const prices = this.#prices;
     if (prices === null && hasCalls(context)) {
@@ -169,7 +170,9 @@ export class GroupIndex {
     }
     const { entry, app } = describe(context, this.#parts.cachedConfig?.(id));
     const isBilled = prices !== null && hasCalls(context);
-    const calls = isBilled ? await sumCalls(context, known, { prices, slices }) : entry.calls;
+    const calls = isBilled
+      ? await sumCalls(context, known, { prices, client: SHARED.indexes })
+      : entry.calls;
     batch.replace(id, { before, after: { ...entry, calls }, app });
   }
 }

@@ -11,7 +11,6 @@ import { GROUP_COUNT } from '../../base/constants.ts';
 import { messageOf } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { Job, reasonOf, type JobLog } from '../../base/job.ts';
-import { TimeSlices } from '../../base/time-slices.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import { VoidRowsError, type Storage } from '../../storage/index.ts';
 import { priceTableVersion, Prices } from '../../prices/index.ts';
@@ -27,8 +26,6 @@ const UPDATE_MS = 10_000;
 /** Groups whose writes share a sync. */
 const UPDATES_AT_ONCE = 64;
 const BUILDS_AT_ONCE = 4;
-/** Work in one turn of the event loop. An append needs several turns. */
-const SLICE_MS = 1;
 const FIRST_DUE_ROWS = 8;
 /** A longer build is logged. */
 const QUIET_BUILD_CONTEXTS = 1000;
@@ -63,7 +60,6 @@ export class Indexes {
       cachedConfig: options.cachedConfig,
       basis: crc32(JSON.stringify([LAYOUT_VERSION, priceTableVersion(), [...options.prices]])),
       loadPrices: Prices.loader(options.prices),
-      slices: new TimeSlices(SLICE_MS),
       mayWrite: () => !this.job.isClosed && options.storage.spaceState !== 'hard',
     };
   }

@@ -1,6 +1,7 @@
 /** One call for a summary: its request, its record, and the meaning of its answer or error. */
 import { ApiError, stopping } from '../../base/errors.ts';
 import { within } from '../../base/pause.ts';
+import { JOBS } from '../../base/time-slices.ts';
 import { APP_FIELD, labelledFields, tenantOf, type ContextConfig } from '../../contexts/index.ts';
 import {
   headOf,
@@ -35,7 +36,7 @@ const UNSTATED = { limit: null, isOfModel: true };
 /** Some templates open the thoughts in the prompt. A tag within a line may be a quotation. */
 const THOUGHTS = /^\s*<think>.*?(?:<\/think>|$)|^(?:(?!<think>).)*?\n<\/think>\n/s;
 const LAST_RECORDS_MS = 500;
-export const CLIENT = () => 'summaries';
+export const CLIENT = () => JOBS;
 
 /** The work on one piece. */
 export interface Task extends Caller {

@@ -1,5 +1,4 @@
 /** GET /v1/recall and /v1/recall/read: finds the contexts of a scope, and scans them. */
-import { availableParallelism } from 'node:os';
 import { ApiError, isLoss, nullOn } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { plainId, quotedId, storedId, storedTerms, tenantOf } from '../../contexts/index.ts';
@@ -11,7 +10,6 @@ import { decodeSettings, decodeSlice } from '../../reads/index.ts';
 import { freshnessAfter, scanOf, SPAN_MAX } from '../scan.ts';
 import type { LogInfo, Scanner } from '../scan.ts';
 import { WAIT_TIMEOUTS } from '../../ranking/index.ts';
-import { Turns } from './turns.ts';
 import { windowsOf } from './windows.ts';
 
 /** A recall is incomplete after these contexts or bytes, or after these shares of its timeout. */
@@ -25,8 +23,6 @@ const SEARCH_SHARE = 1 / 4;
 const CACHED_BYTES_MAX = 16 * 1024 * 1024;
 const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
-/** Recalls can keep two cores busy: those of the event loop and of the search thread. */
-const CORES_USED = 2;
 /** Null for a context that was deleted, and perhaps created again. */
 const skipGone = nullOn('context_not_found', 'context_tombstoned', 'conflict');
 const skipWindow = nullOn('context_not_found', 'payload_too_large');
@@ -83,7 +79,6 @@ export class Recall {
     waiting: 1024,
     waitingPerClient: 256,
   });
-  readonly #turns = availableParallelism() > CORES_USED ? null : new Turns();
 
   constructor(options: RecallOptions) {
     this.#options = options;
@@ -94,16 +89,11 @@ export class Recall {
     const { scanner, ingest } = this.#options;
     const { range, budgetTokens } = query;
     const leave = await this.#queue.enterWithin(scanner.timeoutMs * WAIT_TIMEOUTS, client);
-    const endTurn = await this.#turns?.take();
-    try {
-      // A long search must not keep the place of a short one.
-      const { bytes, ...scanned } = await this.#scan(asked, { ...query, client }).finally(leave);
-      const input = { ...asked, ...scanned, range, table: ingest.defaultTable, budgetTokens };
-      const body = await scanner.ask('recall', input, { bytes, client });
-      return { body: Buffer.from(body), appliedIndex: null };
-    } finally {
-      endTurn?.();
-    }
+    // A long search must not keep the place of a short one.
+    const { bytes, ...scanned } = await this.#scan(asked, { ...query, client }).finally(leave);
+    const input = { ...asked, ...scanned, range, table: ingest.defaultTable, budgetTokens };
+    const body = await scanner.ask('recall', input, { bytes, client });
+    return { body: Buffer.from(body), appliedIndex: null };
   }
 
   /** Throws what reads throw; ApiError context_not_found also for a context outside the scope. */

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
 import type { JsonObject } from '../../../src/base/json.ts';
-import { TimeSlices } from '../../../src/base/time-slices.ts';
 import { Bill, nanosIn } from '../../../src/catalog/bill/bill.ts';
 import { LedgerSums } from '../../../src/catalog/bill/ledger-sums.ts';
 import { parsePrices } from '../../../src/config/prices-file.ts';
@@ -56,7 +55,7 @@ function runOf(usage: Usage) {
 async function ledgerOf(report: Usage) {
   const rows = new OneGroup();
   rows.run({ type: 'ledger_add', context: '0', report, atMs: CALL.stampMs, tag: 1 });
-  const sums = new LedgerSums(rows, prices, new TimeSlices(10));
+  const sums = new LedgerSums(rows, prices);
   const [day] = await sums.days(0, { name: ledgerName(''), since: null, until: null });
   return day ?? assert.fail('no day');
 }
