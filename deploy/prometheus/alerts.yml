@@ -211,6 +211,12 @@ groups:
           description: A node with another key, certificate, cluster or data directory, or an attack. docs/security.md explains the reasons.
 
       # Applications.
+      - alert: FastpacaOverloaded
+        expr: increase(fastpaca_queue_refused_total{job="fastpaca"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has refused calls that it could not serve in time"
+          description: It got more calls than it can serve, or a leader or its disk was slow.
       - alert: FastpacaCallsNotStored
         expr: round(sum by (job, cluster, namespace, service) (increase(fastpaca_calls_not_stored_total{job="fastpaca"}[10m]))) > 0
         labels: {severity: warning}

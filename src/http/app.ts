@@ -12,6 +12,7 @@ import { checking, checkToken, PageGuard, requireCertificates } from './hooks/gu
 import { limitRate, MinuteCounter } from './hooks/rate-limit.ts';
 import { mountArchiveRoutes } from './routes/archive-routes.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
+import { admitCalls } from './hooks/admission.ts';
 import { auditCalls } from './hooks/audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './hooks/callers.ts';
 import { mountChangeRoutes } from './routes/change-routes.ts';
@@ -110,6 +111,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   authorizeCallers(api, callers);
   keepToOwnUser(api, config.depthMax);
   if (deps.formats !== undefined) waitForFormat(api, deps.formats, { timeoutMs: config.requestTimeoutMs, skipsWait: (request) => answersUnstored(request, deps) });
+  admitCalls(api, { metrics: deps.metrics, leaders: deps.leaders, answersUnstored: (request) => answersUnstored(request, deps) });
   // No tenant can take all streams.
   limitTenants(api, { ...deps, counter, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
   shareTime(api, deps.shares, config.requestTimeoutMs);

@@ -4,7 +4,7 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
-import { formatOf, setStamp } from '../contexts/index.ts';
+import { formatOf, setStamp, typeOf } from '../contexts/index.ts';
 import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
@@ -18,6 +18,8 @@ const REDIRECTS_MAX = 3;
 /** Bounds of the pending calls of this node's callers; beyond them the answer is `overloaded`. */
 const PENDING_MAX = 65_536;
 const PENDING_BYTES_MAX = 256 * 1024 * 1024;
+/** Unanswered writes at which a leader is busy. Another node gets fewer, because they pass no door there. */
+export const UNANSWERED_MAX = { here: 256, elsewhere: 64 } as const;
 
 /** Part of the topology table that routing reads. */
 export interface Placement {
@@ -48,6 +50,8 @@ export class Router {
   /** The node to try first for a group without a replica here. */
   private readonly hints = new Map<GroupId, NodeId>();
   private readonly waiting = new Map<GroupId, (() => void)[]>();
+  /** Writes of this node's callers, by the node that they were sent to. */
+  private readonly unanswered = new Map<NodeId, number>();
   private pendingCalls = 0;
   private pendingBytes = 0;
   private closed = false;
@@ -97,6 +101,15 @@ export class Router {
     return hint !== undefined && this.network.isUp(hint) ? hint : null;
   }
 
+  /** Whether the group's leader, its disk or its followers lag behind this node's writes. Without a group: whether any leader lags far. */
+  isBusy(group: GroupId | null): boolean {
+    if (group === null) return Math.max(...this.unanswered.values()) >= UNANSWERED_MAX.here;
+    const leader = this.leaderNode(group);
+    if (leader === null) return false;
+    const max = leader === this.options.self ? UNANSWERED_MAX.here : UNANSWERED_MAX.elsewhere;
+    return (this.unanswered.get(leader) ?? 0) >= max;
+  }
+
   /** Retries the requests that wait for a leader of the group. */
   onLeader(group: GroupId): void {
     const waiting = this.waiting.get(group) ?? [];
@@ -121,11 +134,18 @@ export class Router {
       let redirects = 0;
       const span = this.options.traces?.propose(group) ?? null;
       const proposal: Proposal = { group, command, urgency, trace: span?.context ?? null };
+      // Each live answer has a chunk under way at almost all times, however fast its leader is.
+      const counts = urgency === 'normal' && typeOf(command) !== 'draft_add';
+      const setOpen = (value: boolean): void => {
+        if (counts && tried !== null && value !== isOpen) this.unanswered.set(tried, (this.unanswered.get(tried) ?? 0) + (value ? 1 : -1));
+        isOpen = value;
+      };
       const finish = (error: ApiError | null, reply: unknown): void => {
         if (settled) return;
         settled = true;
         this.pendingCalls--;
         this.pendingBytes -= command.length;
+        setOpen(false);
         clearTimeout(deadline);
         span?.end(error === null ? 'applied' : error.code);
         if (error === null) resolve(reply);
@@ -138,7 +158,7 @@ export class Router {
         this.wait(group, attempt);
       };
       const onOutcome = (outcome: Outcome): void => {
-        isOpen = false;
+        setOpen(false);
         if (settled) return;
         if (outcome.status === 'applied') {
           if (tried !== null) this.hints.set(group, tried);
@@ -159,7 +179,7 @@ export class Router {
         if (this.closed) return finish(noLeader(group), null);
         tried = redirect ?? this.leaderNode(group);
         if (tried === null) return pause();
-        isOpen = true;
+        setOpen(true);
         if (tried === this.options.self) this.proposeHere(proposal, onOutcome);
         else this.proposeTo(tried, proposal, onOutcome);
       };

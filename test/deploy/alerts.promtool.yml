@@ -88,7 +88,12 @@ tests:
       - {series: 'fastpaca_http_requests_total{job="fastpaca",instance="a:4000",status="500"}', values: '0x30 1x30'}
       - {series: 'fastpaca_state_mismatches_total{job="fastpaca",instance="a:4000"}', values: '0x20 1x200'}
       - {series: 'fastpaca_state_mismatches_total{job="fastpaca",instance="b:4000"}', values: '0x220'}
+      - {series: 'fastpaca_queue_refused_total{job="fastpaca",instance="a:4000"}', values: '0x30 500x30'}
     alert_rule_test:
+      - {eval_time: 10m, alertname: FastpacaOverloaded}
+      - eval_time: 16m
+        alertname: FastpacaOverloaded
+        exp_alerts: [{exp_labels: {job: fastpaca, instance: 'a:4000', severity: warning}, exp_annotations: {summary: 'a:4000 has refused calls that it could not serve in time', description: 'It got more calls than it can serve, or a leader or its disk was slow.'}}]
       - eval_time: 2m
         alertname: FastpacaGroupsWithoutLeader
         exp_alerts: [{exp_labels: {job: fastpaca, severity: critical}, exp_annotations: {summary: 0 of 257 groups have a leader, description: 'Contexts of the other groups accept no writes (503 raft_unavailable). Two of three nodes are down, or a node is not scraped.'}}]

@@ -126,7 +126,11 @@ export async function startApi({
         purgeIdle: async () => false,
         purge: (id) => store.purge(id),
       }),
-      leaders: { self: node.name, leaderOf: (group) => (group === 0 ? null : `of-${group}`) },
+      leaders: {
+        self: node.name,
+        leaderOf: (group) => (group === 0 ? null : `of-${group}`),
+        isBusy: () => false,
+      },
     },
   );
   after(() => app.close().then(() => mesh.close()));

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RaftHost } from '../../raft/host.ts';
-import { stampOf } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, encodeCommand, stampOf } from '../../src/contexts/index.ts';
 import { encodeOutcome, type Outcome } from '../../src/replication/proposal-codec.ts';
-import { Router } from '../../src/replication/router.ts';
+import { Router, UNANSWERED_MAX } from '../../src/replication/router.ts';
 import type { PeerNetwork, RequestFailure } from '../../src/transport/peer-network.ts';
 
 type Attempt = Outcome | RequestFailure | 'silence';
@@ -189,4 +189,21 @@ test('pending writes hold at most 256 MiB, and an ended one frees its bytes', as
 test('other hosts are asked in order: linked ones first, and new replicas last', () => {
   assert.deepEqual(onHost().router.hostsOf(0), ['c', 'd', 'new']);
   assert.deepEqual(onHost({ down: 'c' }).router.hostsOf(0), ['d', 'new', 'c']);
+});
+
+test('a leader is busy while it owes many answers, not counting those for chunks', async () => {
+  const { router, reply } = propose([], 1);
+  const send = (count: number, command: Uint8Array) =>
+    Array.from({ length: count }, () => router.propose(0, command, 'normal'));
+  const chunks = { context: 'c', draft: 'd', offset: 0, lines: Buffer.from('1\n') };
+  const add = encodeCommand({ type: 'draft_add', ...chunks }, COMMAND_FORMAT);
+  const calls = [reply, ...send(UNANSWERED_MAX.here, add)];
+  const busy = () => ({ leader: router.isBusy(0), any: router.isBusy(null) });
+  assert.deepEqual(busy(), { leader: false, any: false });
+  calls.push(...send(UNANSWERED_MAX.elsewhere - 1, Uint8Array.of(1)));
+  assert.deepEqual(busy(), { leader: true, any: false });
+  calls.push(...send(UNANSWERED_MAX.here, Uint8Array.of(1)));
+  assert.deepEqual(busy(), { leader: true, any: true });
+  await Promise.allSettled(calls);
+  assert.deepEqual(busy(), { leader: false, any: false });
 });

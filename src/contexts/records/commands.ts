@@ -350,6 +350,11 @@ export function typeCodeOf(bytes: Uint8Array): number {
   return bytes[1] ?? 0;
 }
 
+/** Undefined for a compressed command. */
+export function typeOf(bytes: Uint8Array): Command['type'] | undefined {
+  return TYPES[typeCodeOf(bytes) - 1];
+}
+
 /** Encodes a command with stamp 0. `format`: the highest that all members of the cluster read. */
 export function encodeCommand(command: Command, format: number): Uint8Array {
   const writer = new Writer(sizeHint(command));

@@ -48,7 +48,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const addToDraft = operation({
-    call: { name: 'addToDraft', rights: ['append'], audit: 'failures' },
+    call: { name: 'addToDraft', rights: ['append'], audit: 'failures', isPaid: true },
     summary: 'Add chunks to a draft',
     description: 'The same chunks sent again at the same offset change nothing. Another offset answers 409 with the right one, so only one writer can go on.',
     params: DRAFT,
@@ -63,7 +63,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const addToDrafts = operation({
-    call: { name: 'addToDrafts', on: 'prefix', rights: ['append'], isInteractive: true, audit: 'failures' },
+    call: { name: 'addToDrafts', on: 'prefix', rights: ['append'], isInteractive: true, audit: 'failures', isPaid: true },
     summary: 'Add chunks to several drafts',
     description: 'Results are in the order of the adds. An invalid or forbidden add refuses the whole call.',
     body: ADDS_BODY,
@@ -80,7 +80,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const finishDraft = operation({
-    call: { name: 'finishDraft', rights: ['append'], creates: 'this' },
+    call: { name: 'finishDraft', rights: ['append'], creates: 'this', isPaid: true },
     summary: 'Append the final message and end the draft, in one step',
     description: 'Body, header and answer are those of an append.',
     params: DRAFT,

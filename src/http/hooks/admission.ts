@@ -1,0 +1,78 @@
+/** Sends the calls of the API through the node's door, and tells it what each one needs. */
+import type { FastifyInstance, FastifyRequest } from 'fastify';
+import { groupOf } from '../../base/context-id.ts';
+import { ApiError } from '../../base/errors.ts';
+import type { Metrics } from '../../telemetry/metrics.ts';
+import { Door, type Arrival } from '../door.ts';
+import { bodyOf } from '../operation.ts';
+import { clientOf } from './callers.ts';
+import type { Leaders } from './leader-headers.ts';
+import { callsModel, isRead } from './rights.ts';
+
+/** A call for a model is two writes, and a request to the upstream. */
+const MODEL_CALL_WEIGHT = 3;
+/** So many bytes of a body are about the work of a small call. */
+const BYTES_PER_WEIGHT = 4096;
+
+type Way = Pick<Arrival, 'lane' | 'isHeld'>;
+const READS: Way = { lane: 'reads', isHeld: () => false };
+const PAID: Way = { lane: 'paid', isHeld: () => false };
+
+interface Options {
+  readonly metrics: Pick<Metrics, 'door'>;
+  readonly leaders: Leaders | undefined;
+  /** Such a call goes on while the store fails, so no leader holds it. */
+  readonly answersUnstored: (request: FastifyRequest) => boolean;
+}
+
+/** Covers every route registered on `api` afterwards. */
+export function admitCalls(api: FastifyInstance, options: Options): void {
+  const door = new Door();
+  const { waited, refused } = options.metrics.door;
+  // Made once, because a stack trace would be much of a refusal's cost.
+  const refusal = new ApiError(
+    'overloaded',
+    'This node gets more calls than it can serve. Nothing was applied; slow down and retry.',
+    { outcome: 'not_applied' },
+  );
+  api.addHook('preHandler', (request, reply, done) => {
+    if (request.call.on === 'cluster') return done();
+    const { lane, isHeld } = wayOf(request, options);
+    door.enter({
+      lane,
+      isHeld,
+      client: clientOf(request),
+      weight: weightOf(request),
+      mayBeRefused: !request.call.isPaid,
+      hasLeft: () => reply.raw.closed && !request.call.isPaid,
+      start(waitedMs) {
+        if (waitedMs > 0) waited.observe(waitedMs);
+        done();
+      },
+      refuse() {
+        refused.inc();
+        done(refusal);
+      },
+    });
+  });
+}
+
+/** Each leader has a lane, so that a slow or lost one holds up no calls for the others. */
+function wayOf(request: FastifyRequest, { leaders, answersUnstored }: Options): Way {
+  if (request.call.isPaid) return PAID;
+  if (leaders === undefined || !writes(request) || answersUnstored(request)) return READS;
+  const { id } = request.params as { readonly id?: string };
+  if (id === undefined) return { lane: 'any leader', isHeld: () => leaders.isBusy(null) };
+  const group = groupOf(id);
+  return { lane: `leader ${leaders.leaderOf(group)}`, isHeld: () => leaders.isBusy(group) };
+}
+
+function writes(request: FastifyRequest): boolean {
+  const { rights } = request.call;
+  return !isRead(request) && (rights.includes('append') || rights.includes('write'));
+}
+
+function weightOf(request: FastifyRequest): number {
+  const ofBody = Math.floor(bodyOf(request).length / BYTES_PER_WEIGHT);
+  return ofBody + (callsModel(request) ? MODEL_CALL_WEIGHT : 1);
+}

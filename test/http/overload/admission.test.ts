@@ -1,0 +1,53 @@
+/** Which routes wait at the door, and the answer of a refused call. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { BURST_MS } from '../../../src/http/door.ts';
+import { appFor } from '../../support/http-double.ts';
+
+const payload = { message: { role: 'user', content: 'Hello' } };
+const APPEND = { method: 'POST', url: '/v1/contexts/c/messages', payload } as const;
+
+test('a write waits for a busy leader, and is refused unapplied; other calls pass', async (t) => {
+  const held = Promise.withResolvers<void>();
+  const isBusy = (): boolean => {
+    held.resolve();
+    return true;
+  };
+  const leaders = { self: 'a', leaderOf: () => 'b', isBusy };
+  const { app, store, metrics } = await appFor(t, {}, { leaders });
+  const { mock } = t.mock.method(store, 'append');
+  let now = 0;
+  t.mock.method(performance, 'now', () => now);
+  const appending = Promise.resolve(app.inject(APPEND));
+  await held.promise;
+  assert.equal((await app.inject('/v1/contexts/c/tail')).statusCode, 200);
+
+  now += BURST_MS;
+  const answer = await appending;
+  const { error, outcome } = answer.json();
+  assert.deepEqual([answer.statusCode, error, outcome], [429, 'overloaded', 'not_applied']);
+  assert.equal(answer.headers['retry-after'], '1');
+  assert.equal(mock.callCount(), 0);
+  assert.match(await metrics.registry.metrics(), /^fastpaca_queue_refused_total 1$/m);
+});
+
+test('an overloaded node refuses neither operators nor what a model was paid for', async (t) => {
+  const { app } = await appFor(t);
+  // By this clock, each call that waits has waited too long.
+  let now = 0;
+  t.mock.method(performance, 'now', () => (now += BURST_MS));
+  const refusesSome = async (method: 'GET' | 'POST', url: string): Promise<boolean> => {
+    const call = () => app.inject({ method, url, ...(method === 'POST' && { payload }) });
+    const statuses = (await Promise.all(Array.from({ length: 40 }, call))).map((a) => a.statusCode);
+    assert.ok(!statuses.includes(404), url);
+    return statuses.includes(429);
+  };
+  assert.equal(await refusesSome('POST', APPEND.url), true);
+  assert.equal(await refusesSome('GET', '/v1/contexts'), true);
+  for (const url of ['/health/ready', '/metrics', '/v1/cluster/jobs']) {
+    assert.equal(await refusesSome('GET', url), false, url);
+  }
+  for (const path of ['usage', 'compact', 'drafts/d', 'drafts/d/finish']) {
+    assert.equal(await refusesSome('POST', `/v1/contexts/c/${path}`), false, path);
+  }
+});
