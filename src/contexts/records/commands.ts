@@ -352,7 +352,7 @@ export function typeCodeOf(bytes: Uint8Array): number {
 
 /** Undefined for a compressed command. */
 export function typeOf(bytes: Uint8Array): Command['type'] | undefined {
-  return TYPES[typeCodeOf(bytes) - 1];
+  return TYPES[typeCodeOf(bytes) - 1] as Command['type'] | undefined;
 }
 
 /** Encodes a command with stamp 0. `format`: the highest that all members of the cluster read. */

@@ -29,11 +29,14 @@ function startNode() {
   }
 
   function run(ms: number, callsPerMs = 0): void {
+    let sentAt = loop.now();
     for (const end = loop.now() + ms; loop.now() < end;) {
       const before = loop.now();
       loop.turn();
       if (loop.now() === before) loop.spend(1);
-      send(callsPerMs * (loop.now() - before));
+      const due = callsPerMs * (loop.now() - sentAt);
+      sentAt = loop.now();
+      send(due);
     }
   }
 
