@@ -18,7 +18,13 @@ const JOBS_FIRST_EVERY = 4;
 /** The client name of all background work. No real client's name begins with a space. */
 export const JOBS = ' jobs';
 /** Work that serves several clients at once takes its turns as one client. */
-export const SHARED = { costs: ' costs', changes: ' changes', indexes: ' indexes' } as const;
+export const SHARED = {
+  costs: ' costs',
+  changes: ' changes',
+  indexes: ' indexes',
+  replays: ' replays',
+  entries: ' entries',
+} as const;
 
 export interface EventLoop {
   /** In milliseconds. */
@@ -51,6 +57,11 @@ export class TimeSlices {
     this.#waitersOf(client).push(resolve);
     if (!this.#isServing) void this.#serve();
     return promise;
+  }
+
+  /** Gives the rest of the slice to a step that must run outside of it. */
+  useUp(): void {
+    this.#end = 0;
   }
 
   get #hasWaiters(): boolean {

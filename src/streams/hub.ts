@@ -15,8 +15,9 @@ import { Batch, compactionFrame, contextFrame, messageFrame, removedFrame, rewou
 import { LogReplay, type Chunk } from './replay.ts';
 import type { StreamRequest } from './request.ts';
 import { BUFFERED_BYTES_MAX, CloseCode, type Sink } from './sinks.ts';
+import { SHARED, slices } from '../base/time-slices.ts';
 
-/** One turn of the event loop sends and reads for about this long. */
+/** One turn of the event loop sends live events for about this long. They wait for no long work. */
 const SLICE_MS = 4;
 /** Reading the clock costs as much as a small write. */
 const WRITES_PER_CLOCK_READ = 16;
@@ -126,6 +127,7 @@ export class StreamHub {
   private archiveReads = 0;
   private ordinal = 0;
   private isScheduled = false;
+  private isFilling = false;
   private yields = 0;
   private readonly leaderlessSinceMs = new Map<number, number>();
   private readonly ticker: NodeJS.Timeout;
@@ -220,15 +222,26 @@ export class StreamHub {
     const until = performance.now() + SLICE_MS;
     this.deliver(until);
     this.sendDrafts(until);
-    if (this.fills.size > 0 && this.source.takeAccepted() && this.yields++ < YIELDS_MAX) return this.schedule();
-    this.yields = 0;
-    do {
-      const [stream] = this.fills;
-      if (stream === undefined) break;
-      this.fills.delete(stream);
-      this.readPaced(stream);
-    } while (performance.now() < until);
-    if (this.fills.size > 0 || this.feeds.size > 0 || this.deliveries.length > 0 || this.changedTopics.size > 0) this.schedule();
+    if (this.feeds.size > 0 || this.deliveries.length > 0 || this.changedTopics.size > 0) this.schedule();
+  }
+
+  private async readFills(): Promise<void> {
+    this.isFilling = true;
+    while (this.fills.size > 0) {
+      await slices.next(SHARED.replays);
+      if (this.source.takeAccepted() && this.yields++ < YIELDS_MAX) {
+        await new Promise((resolve) => setImmediate(resolve));
+        continue;
+      }
+      this.yields = 0;
+      for (const stream of this.fills) {
+        this.fills.delete(stream);
+        this.readPaced(stream);
+        if (slices.isOver) break;
+      }
+      if (this.feeds.size > 0) this.schedule();
+    }
+    this.isFilling = false;
   }
 
   private readPaced(stream: Stream): void {
@@ -370,7 +383,7 @@ export class StreamHub {
     // A full connection calls this again once it has drained.
     if (stream.state !== 'filling' || stream.sink.bufferedBytes > BUFFERED_BYTES_MAX) return;
     this.fills.add(stream);
-    this.schedule();
+    if (!this.isFilling) void this.readFills();
   }
 
   private readChunk(stream: Stream): void {

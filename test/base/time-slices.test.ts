@@ -96,3 +96,10 @@ test('idle time does not lengthen the next slice', async () => {
   void loop.work('a');
   assert.equal(await loop.play(3), 1);
 });
+
+test('no work follows a step that has used up the slice', async () => {
+  const loop = new SimulatedLoop();
+  void loop.slices.next('a').then(() => loop.slices.useUp());
+  void loop.work('b');
+  assert.deepEqual([await loop.play(1), await loop.play(1)], [0, 1]);
+});
