@@ -9,6 +9,13 @@ const LANE_BYTES = [MIB, 8 * MIB, Infinity];
 /** A burst of calls takes seconds on one thread, and a late answer is better than none. */
 export const WAIT_TIMEOUTS = 3;
 
+interface TaskOptions {
+  readonly bytes: number;
+  readonly client: ClientName;
+  /** Buffers of the input that move to the thread without a copy. */
+  readonly transfer?: readonly ArrayBuffer[];
+}
+
 export class SearchThreads {
   readonly #timeoutMs: number;
   readonly #lanes = LANE_BYTES.map((bytesMax) => ({
@@ -35,10 +42,10 @@ export class SearchThreads {
   async ask<Name extends keyof Tasks>(
     name: Name,
     input: Parameters<Tasks[Name]>[0],
-    { bytes, client }: { bytes: number; client: ClientName },
+    { bytes, client, transfer }: TaskOptions,
   ): Promise<ReturnType<Tasks[Name]>> {
     const { thread, queue } = this.#lanes.find(({ bytesMax }) => bytes <= bytesMax)!;
     const leave = await queue.enterWithin(this.#timeoutMs * WAIT_TIMEOUTS, client, bytes + 1);
-    return thread.ask({ name, input }).finally(leave) as Promise<ReturnType<Tasks[Name]>>;
+    return thread.ask({ name, input }, transfer).finally(leave) as Promise<ReturnType<Tasks[Name]>>;
   }
 }

@@ -92,7 +92,8 @@ export class Recall {
     // A long search must not keep the place of a short one.
     const { bytes, ...scanned } = await this.#scan(asked, { ...query, client }).finally(leave);
     const input = { ...asked, ...scanned, range, table: ingest.defaultTable, budgetTokens };
-    const body = await scanner.ask('recall', input, { bytes, client });
+    const transfer = scanned.logs.flatMap(({ slices }) => slices.map(({ buffer }) => buffer));
+    const body = await scanner.ask('recall', input, { bytes, client, transfer });
     return { body: Buffer.from(body), appliedIndex: null };
   }
 
@@ -136,18 +137,19 @@ export class Recall {
         .then(({ body }) => `${body}`, skipWindow)
         .catch(skipLost),
     );
-    const scanned = new Map<string, Uint8Array[]>();
+    const scanned = new Map<string, Uint8Array<ArrayBuffer>[]>();
     let [bytes, hasFailed] = [0, false];
     const read = async (member: Member): Promise<void> => {
       const scan = scanOf(member, { id: member.id, freshness, client, span: SPAN_MAX });
-      const slices: Uint8Array[] = [];
+      const slices: Uint8Array<ArrayBuffer>[] = [];
       while (scan.toSeq > 0 && !hasFailed) {
         // Throws if the client has disconnected.
         client();
         if (bytes >= BYTES_MAX || (bytes > 0 && performance.now() >= stopAt)) break;
         scan.isCached = bytes < CACHED_BYTES_MAX;
         const lines = await scanner.step(scan);
-        if (lines.length > 0) slices.push(lines);
+        // Copied one by one for the thread, because one copy of all would block the event loop.
+        if (lines.length > 0) slices.push(new Uint8Array(lines));
         bytes += lines.length;
       }
       if (scan.toSeq > 0) isAll = false;
