@@ -81,9 +81,37 @@ it('follows every setting that leaves room', () => {
     { triggerRatio: 1 },
     { policy: policy({ targetRatio: 0.3 }) },
     { policy: policy({ targetRatio: 0.1, strategy: 'manual' }) },
-    { model: 'gpt-4' },
   ];
   for (const change of changes) assert.ok(cut(low).run(put(change)).header?.rules?.isRefillDue);
+});
+
+it('follows another model, or a change between last_n and summary, only before format 10', () => {
+  const lastN = { policy: policy({}) };
+  const summary = { policy: policy({ strategy: 'summary' }) };
+  const changes = [
+    { from: lastN, to: { model: 'gpt-4' } },
+    { from: lastN, to: summary },
+    { from: summary, to: lastN },
+  ];
+  for (const { from, to } of changes) {
+    for (const format of [9, 10]) {
+      const rows = cut(from);
+      rows.format = format;
+      assert.equal(rows.run(put(to)).header?.rules?.isRefillDue, format === 9);
+    }
+  }
+});
+
+it('reads each message once, however many rounds it takes', () => {
+  const rows = created(
+    { tokenBudget: 100 },
+    Array.from({ length: 300 }, () => user()),
+  );
+  rows.run(put({ tokenBudget: 10_000 }));
+  rows.reads.clear();
+  rows.run(append([user()]));
+  assert.equal(rows.reads.get('message'), 300);
+  assert.equal(rows.head.window.count, 301);
 });
 
 it('takes back nothing after lower limits or other metadata', () => {

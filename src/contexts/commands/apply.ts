@@ -79,12 +79,12 @@ function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command,
 
 function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' }>, format: number): Outcome {
   const { context } = command;
-  const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, CALL_FORMAT) });
+  const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, { format: CALL_FORMAT, commandFormat: format }) });
   if (command.type === 'call_begin') return beginCall(begin(), command, format);
   if (command.type === 'call_end') return endCall(begin(), command);
   if (command.type === 'erase_author') return eraseAuthor(new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) }), command);
   if (command.type === 'ledger_add') return addToLedger(stored, command);
-  const outcome = applyStep(stored, stampMs, command, format);
+  const outcome = applyStep(stored, stampMs, command, { format, commandFormat: format });
   return mayHaveEffects(command, outcome) ? withEffects(begin(), { command, outcome, format }) : outcome;
 }
 
@@ -92,7 +92,14 @@ function validStamp(stampMs: number): number {
   return Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
 }
 
-function applyStep(stored: Rows, stampMs: number, command: StepCommand, format: number): Outcome {
+interface Formats {
+  /** Of the step. The steps of a model call keep CALL_FORMAT. */
+  readonly format: number;
+  /** Of the command that the step belongs to. */
+  readonly commandFormat: number;
+}
+
+function applyStep(stored: Rows, stampMs: number, command: StepCommand, { format, commandFormat }: Formats): Outcome {
   const { context } = command;
   const before = stored.header(context);
   if (command.incarnation !== undefined && command.incarnation !== (before === undefined ? 0 : incarnationOf(before))) return refuse('context_purged');
@@ -100,7 +107,7 @@ function applyStep(stored: Rows, stampMs: number, command: StepCommand, format: 
   const isUpgrade = format >= FLOOR_FORMAT && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined && !isCold(before);
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
-  const decided = decideInLife(rows, Math.max(validStamp(stampMs), header === undefined ? 0 : writtenAt(header)), command, { header, format });
+  const decided = decideInLife(rows, Math.max(validStamp(stampMs), header === undefined ? 0 : writtenAt(header)), command, { header, format, commandFormat });
   const outcome = withSummaryState({ rows, context }, format >= LIFE_FORMAT ? keepingPlace(decided, before) : decided);
   const writes = [...outcome.writes];
   if (outcome.header !== null && (outcome.header.mayHaveAttachments || format >= LIFE_FORMAT)) {
@@ -132,24 +139,23 @@ export function withHeader(rows: Rows, context: string, header: ContextHeader | 
   };
 }
 
-interface Situation {
+interface Situation extends Formats {
   readonly header: ContextHeader | undefined;
-  readonly format: number;
 }
 
 /** Only a command that makes a version skips those of an earlier life, so it is decided twice. */
-function decideInLife(rows: Rows, stampMs: number, command: StepCommand, { header, format }: Situation): Outcome {
-  if (header?.status !== 'active' || (header.skipTo ?? 0) <= header.version) return decide(rows, stampMs, command, { header, format });
+function decideInLife(rows: Rows, stampMs: number, command: StepCommand, { header, format, commandFormat }: Situation): Outcome {
+  if (header?.status !== 'active' || (header.skipTo ?? 0) <= header.version) return decide(rows, stampMs, command, { header, format, commandFormat });
   const { context } = command;
-  const trial = decide(withHeader(rows, context, header), stampMs, command, { header, format });
+  const trial = decide(withHeader(rows, context, header), stampMs, command, { header, format, commandFormat });
   if (trial.header === null || trial.header.version === header.version || trial.header.status === 'purged') return trial;
   const skipped = skipVersions(header, command, stampMs);
   const after = { ...withHeader(rows, context, skipped.header), get: withWrites(rows, [skipped.write]).get };
-  const outcome = decide(after, stampMs, skipped.command, { header: skipped.header, format });
+  const outcome = decide(after, stampMs, skipped.command, { header: skipped.header, format, commandFormat });
   return outcome.reply.ok ? { ...outcome, writes: [skipped.write, ...outcome.writes] } : outcome;
 }
 
-function decide(rows: Rows, stampMs: number, command: StepCommand, { header, format }: Situation): Outcome {
+function decide(rows: Rows, stampMs: number, command: StepCommand, { header, format, commandFormat }: Situation): Outcome {
   const { context } = command;
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
   if (command.type === 'expire') return expire(rows, context, header, { stampMs, format });
@@ -205,7 +211,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (header.status !== 'active') return refuse('context_tombstoned');
   switch (command.type) {
     case 'put':
-      return changeSettings(target, command, format);
+      return changeSettings(target, command, commandFormat);
     case 'compact':
       return compact(target, command);
     case 'summarise':

@@ -22,7 +22,8 @@ export function create(rows: Rows, stampMs: number, { context, settings, ifConfi
   return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
 }
 
-export function changeSettings({ rows, context, header: before, config, stampMs }: Target, { settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
+export function changeSettings(target: Target, { settings, ifConfigRevision, mustExist }: CommandOf<'put'>, commandFormat: number): Outcome {
+  const { rows, context, header: before, config, stampMs, format } = target;
   const { configRevision, window } = before;
   const expectsNone = format >= FLOOR_FORMAT && ifConfigRevision === 0 && !mustExist;
   if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
@@ -30,7 +31,7 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
   if (equalBytes(encodeConfig({ dialect: '', ...config }), encodeConfig({ dialect: '', ...next }))) return answer(reply);
-  const header: ContextHeader = { ...refitted(before, config, next), configRevision: configRevision + 1, updatedAt: stampMs };
+  const header: ContextHeader = { ...refitted(target, next, commandFormat), configRevision: configRevision + 1, updatedAt: stampMs };
   const wasDue = needsCompaction(config, window.tokens, header);
   const event = windowEvent(context, header, next, wasDue);
   // A new budget is an event only where it makes compaction due, or no longer due.
@@ -47,9 +48,10 @@ function configAfter(config: ContextConfig, settings: Partial<ContextConfig>, fo
 }
 
 /** Settings that may leave room make a refill due. Reports of the former model say nothing about the next one. */
-function refitted(header: ContextHeader, before: ContextConfig, next: ContextConfig): ContextHeader {
+function refitted(target: Target, next: ContextConfig, commandFormat: number): ContextHeader {
+  const { header, config: before } = target;
   if (header.rules === undefined) return header;
-  const isDue = header.rules.cutTokens > 0 && mayLeaveRoom(before, next, header);
+  const isDue = header.rules.cutTokens > 0 && mayLeaveRoom(target, next, commandFormat);
   return { ...withRules(header, isDue ? REFILL_DUE : {}), reports: next.model === before.model ? header.reports : [] };
 }
 

@@ -24,6 +24,8 @@ export const CALL_FORMAT = 7;
 export const FACTS_FORMAT = 8;
 /** Positions in the archive (archive-journal.ts), lost and salvaged contexts, authors and owners (people/), the index of the last change, and the delete of a cold context without its image. */
 export const POSITION_FORMAT = 9;
+/** No refill after a change of settings that leaves no room (window/refill.ts). */
+export const ROOM_FORMAT = 10;
 
 const FIELDS = {
   tokenBudget: UINT,

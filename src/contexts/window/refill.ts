@@ -5,9 +5,10 @@
  * messages each round, until the policy drops some or none are left. So it has no rule of its own
  * for what fits. Messages that a compaction, a removal or a rewind took stay away.
  */
-import { cutTarget, triggerTokens, type Cost } from '../records/budget.ts';
+import { cutTarget, triggerTokens } from '../records/budget.ts';
 import {
   NEW_RULES,
+  ROOM_FORMAT,
   type ContextConfig,
   type ContextHeader,
   type Rules,
@@ -29,7 +30,7 @@ import {
   within,
   type SeqRanges,
 } from '../../base/seq-ranges.ts';
-import type { Rows, Write } from '../records/tables.ts';
+import type { RowKey, Rows, Write } from '../records/tables.ts';
 import { callsIn, isOrphan } from '../records/tool-calls.ts';
 import {
   Cuts,
@@ -68,12 +69,16 @@ export function isByPolicy(kind: CutKind): boolean {
 }
 
 /** False if the new settings only lower limits: such a change must not read the archive. */
-export function mayLeaveRoom(before: ContextConfig, next: ContextConfig, cost: Cost): boolean {
+export function mayLeaveRoom(
+  { header, config: before }: Target,
+  next: ContextConfig,
+  format: number,
+): boolean {
   const limitsOf = (config: ContextConfig): number[] => {
-    const { tokens, count } = cutTarget(config, cost);
+    const { tokens, count } = cutTarget(config, header);
     const { limit, pin, pinsFirstMessages = false } = config.policy;
     return [
-      triggerTokens(config, cost),
+      triggerTokens(config, header),
       tokens,
       count,
       limit,
@@ -81,8 +86,12 @@ export function mayLeaveRoom(before: ContextConfig, next: ContextConfig, cost: C
       Number(pinsFirstMessages),
     ];
   };
-  const kindOf = ({ model, policy: { strategy, skipKinds, savings } }: ContextConfig): string =>
-    JSON.stringify([model, strategy, skipKinds, savings]);
+  const kindOf = ({ model, policy: { strategy, skipKinds, savings } }: ContextConfig): string => {
+    if (format < ROOM_FORMAT) return JSON.stringify([model, strategy, skipKinds, savings]);
+    // Another model leaves room only by its calibration, which isRefillDue sees.
+    const cutsAsLastN = strategy === 'summary' && header.window.summary === undefined;
+    return JSON.stringify([cutsAsLastN ? 'last_n' : strategy, skipKinds, savings]);
+  };
   const former = limitsOf(before);
   return kindOf(before) !== kindOf(next) || limitsOf(next).some((max, i) => max > (former[i] ?? 0));
 }
@@ -120,7 +129,7 @@ export function refill(
   const removals = new Removals(rows, context);
   const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
   const base = { ...withWholeParts(grown), ...summary };
-  const after = withWrites(rows, writes);
+  const after = readingOnce(withWrites(rows, writes));
   const first = returningFirst(target, { ...input, source: new RowSource(after, context) });
   const opening = within(
     union(removals.current(1, leadingSeq + 1), first),
@@ -149,6 +158,18 @@ export function refill(
     if (round.isFull || countOf(newest) < span || span === SPAN_MAX) break;
   }
   return { cut, isPending: false };
+}
+
+/** Each round needs the messages of the round before, and its cut needs them again. */
+function readingOnce(rows: Pick<Rows, 'get'>): Pick<Rows, 'get'> {
+  const messages = new Map<RowKey, Uint8Array | undefined>();
+  return {
+    get(table, context, key) {
+      if (table !== 'message') return rows.get(table, context, key);
+      if (!messages.has(key)) messages.set(key, rows.get(table, context, key));
+      return messages.get(key);
+    },
+  };
 }
 
 function coldAmong(seqs: SeqRanges, { trimmedSeq, untrimmed }: ContextHeader): SeqRanges {

@@ -490,3 +490,16 @@ test('a key that began after an erasure may be repeated, and then names the end 
   const { reply } = rows.run(next(rows, 'c', { idempotency: KEY }));
   assert.deepEqual(reply, { ok: false, code: 'call_answered', seq: 4 });
 });
+
+test('a turn with another model runs a refill only before format 10', () => {
+  for (const format of [9, 10]) {
+    const rows = created(
+      { tokenBudget: 100 },
+      Array.from({ length: 20 }, () => user()),
+    );
+    rows.format = format;
+    const settings = { settings: { model: 'gpt-4' }, ifConfigRevision: -1, mustExist: true };
+    assert.ok(rows.run(begin('a', { ifVersion: 20, put: settings })).reply.ok);
+    assert.equal(rows.head.rules?.isRefillDue, format === 9);
+  }
+});
