@@ -29,7 +29,7 @@ export type OwnHistory = NonNullable<PlannedTurn['own']> &
 export interface OpenTurn
   extends
     Pick<Begun, 'version' | 'countedTokens' | 'usedTokens'>,
-    Pick<PlannedTurn, 'kind' | 'conversation' | 'fingerprintsOf'> {
+    Pick<PlannedTurn, 'kind' | 'conversation' | 'fingerprintsOf' | 'logDigestOf'> {
   readonly open: OpenCall;
   /** The call has made its context. */
   readonly isCreated: boolean;
@@ -131,6 +131,7 @@ export async function beginTurn(
     recording,
     own: ownHistoryOf(call, planned, { isRequestWhole, recording }),
     fingerprintsOf: planned.fingerprintsOf,
+    logDigestOf: planned.logDigestOf,
   };
 }
 

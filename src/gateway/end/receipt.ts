@@ -57,6 +57,8 @@ export interface Receipt {
   readonly omitted?: (SearchState & { readonly model: string }) | undefined;
   /** A digest of the history up to here, while the log equals that of its program (find/fingerprints.ts). */
   readonly chain?: string | undefined;
+  /** Of the log up to here, if a request at a context's URL had all of it (find/log-digest.ts). */
+  readonly log?: { readonly length: number; readonly digest: string } | undefined;
   /** Read it with `choicesIn`. */
   readonly choices?: Choices | undefined;
   /** The number of messages in the answer. */

@@ -46,7 +46,8 @@ function store(
   const { marks = [], chain, asked } = (answer && turn.fingerprintsOf?.(answer)) ?? {};
   const receipt = { ...turn.receipt, ...facts, isComplete };
   const choices = answer?.choices && { ...recordOfChoices(answer.choices), ...asked };
-  const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain, choices });
+  const log = answer && isComplete ? turn.logDigestOf?.(answer, turn) : undefined;
+  const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain, choices, log });
   if (answer === null || messages.length === 0) {
     // A model that declines gives its reason. Any other response without an answer is a failure.
     const record = stopReasonOf(response) ? report : withoutAnswer(report);

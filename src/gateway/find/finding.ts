@@ -9,6 +9,7 @@ import type { Turn } from '../call.ts';
 import { keyOf, type Choices, type Receipt } from '../end/receipt.ts';
 import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
 import type { Answer } from '../protocols/protocol.ts';
+import type { LogDigester } from './log-digest.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
 /** Findings in order of preference. The search resumes only if one could not be stored. */
@@ -44,6 +45,8 @@ export interface PlannedTurn extends Found {
   };
   /** Computes the index keys of the model's answer. Absent if the call names its conversation. */
   readonly fingerprintsOf?: ((answer: Answer) => AnswerKeys) | undefined;
+  /** Absent unless the next request may be compared with the log by a digest. */
+  readonly logDigestOf?: LogDigester | undefined;
   /** The conversation was matched, not named. If it is gone, the search continues. */
   readonly isGuess?: boolean;
   /** The revision of the settings, if they came from a stale read. The write checks it. */

@@ -10,10 +10,18 @@ import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
-import { isSideRequest, planTurn, type TurnRequest } from '../plan/log-changes.ts';
+import {
+  isSideRequest,
+  planTurn,
+  promptOf,
+  type LogEnd,
+  type TurnRequest,
+} from '../plan/log-changes.ts';
 import { replacerOf } from '../plan/replaceable.ts';
+import type { SentMessage } from '../protocols/spelling.ts';
 import { fork } from './family.ts';
 import { isBusy, type Findings, type Found } from './finding.ts';
+import { LogDigests } from './log-digest.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 
 /** Messages that are read beyond the number of those in the request. */
@@ -32,6 +40,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
   let info = await readInfo(call, conversation);
   if (isAside === true) return yield { kind: 'aside', conversation, info };
   const { version: arrivalVersion, last_seq: arrivalSeq } = info ?? { version: 0, last_seq: 0 };
+  const digests = LogDigests.of(running, context, messages);
   const request = {
     messages,
     mode,
@@ -45,7 +54,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
   };
 
   for (; performance.now() < deadline; info = await readInfo(call, conversation)) {
-    const log = info === null ? EMPTY_LOG : await conversation.logEnd(messages.length + SLACK);
+    const { log, match } = await readLog({ conversation, info }, messages, digests);
     const found = { conversation, info, log };
     if (isAside === null && mode === 'whole' && isSideRequest(log, request))
       return yield { kind: 'aside', conversation, info };
@@ -57,7 +66,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     }
 
     const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;
-    const plan = await planIn(found, { ...request, afterSeq });
+    const plan = await planIn(found, { ...request, afterSeq, match });
     if (plan.kind === 'replay') return yield { ...plan, conversation };
     if (plan.kind === 'branch') {
       const id = call.newContext();
@@ -72,6 +81,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
       replaces: drafts[0],
       arrivalVersion,
       previous: receiptOf(log.messages.findLast(receiptOf)),
+      logDigestOf: digests?.digester(info, plan),
       ...(plan.isOwnHistory && { own: { isExact: false, conversation } }),
     };
   }
@@ -84,6 +94,24 @@ async function readInfo(call: ModelCall, conversation: StoredConversation) {
     info === null ? call.destination.kind === 'stored' : belongsToAnother(info, call);
   if (isMissing) throw contextNotFound(conversation.context);
   return info;
+}
+
+/** Reads as much of the log as the request may repeat, or only its end if a digest shows the rest. */
+async function readLog(
+  { conversation, info }: Omit<Found, 'log'>,
+  messages: readonly SentMessage[],
+  digests: LogDigests | null,
+): Promise<{ log: LogEnd } & Pick<TurnRequest, 'match'>> {
+  if (info === null) return { log: EMPTY_LOG };
+  const count = messages.length + SLACK;
+  if (digests !== null) {
+    const log = await conversation.logEnd(SLACK);
+    const match = digests.match(info, log);
+    // A longer prompt moves all messages. A log beyond `count` is not planned as a whole one.
+    const fitsPrompt = promptOf(messages).length <= log.prompt.length;
+    if (match !== null && fitsPrompt && match.logLength < count) return { log, match };
+  }
+  return { log: await conversation.logEnd(count) };
 }
 
 async function planIn({ conversation, log }: Found, request: TurnRequest) {

@@ -46,6 +46,15 @@ export interface TurnRequest extends Attempt {
   /** The request gets a fork if the log continues differently after `afterSeq`. */
   readonly mayBranch: boolean;
   readonly replacer: Replacer;
+  /** Set if the whole log is known to equal the request's beginning (find/log-digest.ts). */
+  readonly match?: LogMatch | undefined;
+}
+
+export interface LogMatch {
+  /** Index of the request's first message that the log lacks. */
+  readonly end: number;
+  /** The number of the log's messages after its prompt, read or not. */
+  readonly logLength: number;
 }
 
 export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
@@ -60,6 +69,8 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
   readonly isOwnHistory?: boolean;
   /** The request's messages after its prompt, counted. Null unless it has the whole new log. */
   readonly wholeCount: number | null;
+  /** The new log's messages after its prompt, counted. Set only if they equal the request's. */
+  readonly logLength?: number | undefined;
 }
 
 /** The plan depends on older messages: ask again with at least `count`, or with all. */
@@ -94,7 +105,7 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const messages = sent.slice(prompt.length);
   const shared = sharedMessages(log, messages, request);
   if (shared === null) return { kind: 'readMore', count: SEARCHED_MAX };
-  const comparison = { stored, prompt, messages, ...shared };
+  const comparison = { stored, prompt, messages, match: request.match, ...shared };
   const plan =
     prompt.length > log.prompt.length ? withLongerPrompt(comparison) : withSamePlaces(comparison);
   if (plan.kind === 'readMore') return plan;
@@ -180,12 +191,21 @@ interface Shared {
   readonly answeredCount: number;
 }
 
+function sharedWholeLog(log: LogEnd, knownCount: number): Shared {
+  const keptCount = log.messages.length;
+  return { keptCount, knownCount, hasAllKept: true, hasGap: false, answeredCount: knownCount };
+}
+
 /** Compares log and request. Null if more of the log must be read first. */
 function sharedMessages(
   log: LogEnd,
   messages: readonly ItemMessage[],
   request: TurnRequest,
 ): Shared | null {
+  if (request.match !== undefined) {
+    const promptLength = request.messages.length - messages.length;
+    return sharedWholeLog(log, request.match.end - promptLength);
+  }
   const stored = history.itemsOf(log.messages);
   const sent = history.itemsOf(messages);
   assertCallsKnown(log.messages, { stored, sent });
@@ -273,6 +293,7 @@ function isSearched({ isWhole, messages }: LogEnd): boolean {
 
 interface Comparison extends Shared {
   readonly stored: LogEnd;
+  readonly match: LogMatch | undefined;
   /** The request's system prompt, and its other messages. */
   readonly prompt: readonly ItemMessage[];
   readonly messages: readonly ItemMessage[];
@@ -293,6 +314,7 @@ function withSamePlaces(comparison: Comparison): WritePlan {
     questionCount: Math.min(added.length, messages.length - comparison.answeredCount),
     echo: echoPlaces(stored.messages.slice(0, keptCount)),
     wholeCount: hasAllKept && hasPrompt ? messages.length : null,
+    logLength: hasAllKept ? (comparison.match?.logLength ?? keptCount) + added.length : undefined,
   };
 }
 
@@ -342,6 +364,7 @@ function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
     questionCount: removed.length === 0 ? all.length : added.length,
     echo: {},
     wholeCount: hasAllKept ? messages.length : null,
+    logLength: hasAllKept ? messages.length : undefined,
   };
 }
 
