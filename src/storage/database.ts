@@ -25,13 +25,36 @@ const POLL_MS = 5;
 const BEFORE_ALL = Uint8Array.of(1);
 const AFTER_ALL = Uint8Array.of(0xff);
 
+interface Levels {
+  readonly level0Files: number;
+  readonly level1Bytes: number;
+  /** Bytes of the memtables and of the levels 0 and 1. One compaction may copy them all before it deletes any. */
+  readonly upperBytes: number;
+}
+
 /** Tracks its open iterators: each keeps the rows and the files that it can see. */
 export class Database extends Level<Uint8Array, Uint8Array> {
+  /** As measured last: each second, for each written mebibyte, and after the compaction of a range. */
+  levels: Levels = { level0Files: 0, level1Bytes: 0, upperBytes: 0 };
   readonly #iterators = new Set<Resource>();
   #rangeCompactions = 0;
 
   get isCompactingRange(): boolean {
     return this.#rangeCompactions > 0;
+  }
+
+  /**
+   * `getProperty` is synchronous and takes LevelDB's mutex, which a compaction holds while it deletes files. So
+   * `approximateSize` first waits for that mutex in the thread pool. Only a deletion that begins between the two can still block.
+   */
+  async measureLevels(): Promise<void> {
+    if (this.status === 'open') await this.approximateSize(BEFORE_ALL, BEFORE_ALL);
+    if (this.status !== 'open') return;
+    const stats = this.getProperty('leveldb.stats');
+    const memoryBytes = Number(this.getProperty('leveldb.approximate-memory-usage'));
+    const level0Files = Number(this.getProperty('leveldb.num-files-at-level0'));
+    const level1Bytes = levelBytes(stats, 1);
+    this.levels = { level0Files, level1Bytes, upperBytes: memoryBytes + levelBytes(stats, 0) + level1Bytes };
   }
 
   override attachResource(resource: Resource): void {
@@ -46,7 +69,13 @@ export class Database extends Level<Uint8Array, Uint8Array> {
 
   override async compactRange(start: Uint8Array, end: Uint8Array): Promise<void> {
     this.#rangeCompactions++;
-    await super.compactRange(start, end).finally(() => this.#rangeCompactions--);
+    try {
+      await super.compactRange(start, end);
+      // With the sizes from before, the disk could seem too full for the next compaction.
+      await this.measureLevels();
+    } finally {
+      this.#rangeCompactions--;
+    }
     await this.#emptyInfoLog();
   }
 
@@ -117,15 +146,10 @@ export async function sizeOf(db: Database): Promise<number> {
 }
 
 /** Bytes of a level's tables, rounded to mebibytes. */
-export function levelBytes(db: Database, level: number): number {
+function levelBytes(stats: string, level: number): number {
   // The first columns are level, files and mebibytes.
-  const [, mebibytes = 0] = new RegExp(`^ +${level} +\\d+ +(\\d+)`, 'm').exec(db.getProperty('leveldb.stats')) ?? [];
+  const [, mebibytes = 0] = new RegExp(`^ +${level} +\\d+ +(\\d+)`, 'm').exec(stats) ?? [];
   return Number(mebibytes) * 1024 * 1024;
-}
-
-/** Bytes of the memtables and of the levels 0 and 1. One compaction may copy them all before it deletes any. */
-export function upperLevelBytes(db: Database): number {
-  return Number(db.getProperty('leveldb.approximate-memory-usage')) + levelBytes(db, 0) + levelBytes(db, 1);
 }
 
 /** A row; undefined if there is none, null if LevelDB reports its file as corrupt. */

@@ -5,7 +5,7 @@
 import { open, rename, rm, stat } from 'node:fs/promises';
 import { randomFillSync } from 'node:crypto';
 import { join } from 'node:path';
-import { sizeOf, upperLevelBytes, type Database } from './database.ts';
+import { sizeOf, type Database } from './database.ts';
 import { measureVolume, RESTING_UPPER_LEVEL_BYTES, type VolumeLimits } from './volume.ts';
 
 /** 'soft': refuse new data. 'hard': stop writing; final once the ballast is released. */
@@ -35,7 +35,6 @@ export class DiskSpace {
   totalBytes = 0;
   /** Size of LevelDB's files. */
   dataBytes = 0;
-  upperLevelBytes = 0;
   private readonly directory: string;
   private readonly ballast: string;
   private readonly options: DiskSpaceOptions & { limits: VolumeLimits };
@@ -68,13 +67,13 @@ export class DiskSpace {
   }
 
   async measure(): Promise<void> {
+    await this.db.measureLevels();
     this.refresh();
     this.dataBytes = await sizeOf(this.db);
   }
 
-  /** Measures all but `dataBytes`. */
+  /** Measures the volume, without a call to LevelDB. */
   refresh(): void {
-    this.upperLevelBytes = upperLevelBytes(this.db);
     try {
       const volume = measureVolume(this.directory);
       this.freeBytes = volume.freeBytes;
@@ -92,7 +91,7 @@ export class DiskSpace {
   private get hardBytes(): number {
     // That compaction began with room, and its copy is already missing from the free space.
     if (this.db.isCompactingRange) return this.options.freeHardBytes;
-    return Math.max(this.options.freeHardBytes, this.upperLevelBytes - RESTING_UPPER_LEVEL_BYTES);
+    return Math.max(this.options.freeHardBytes, this.db.levels.upperBytes - RESTING_UPPER_LEVEL_BYTES);
   }
 
   /** The upper levels may hold a third of the writable space: two copies, and as much again of new writes. */
@@ -104,7 +103,7 @@ export class DiskSpace {
   canCompact(): boolean {
     this.refresh();
     const lowerLevelBytes = Math.min(this.dataBytes, COMPACTION_TABLES * this.options.limits.tableBytes);
-    return this.freeBytes >= Math.max(this.upperLevelBytes, lowerLevelBytes);
+    return this.freeBytes >= Math.max(this.db.levels.upperBytes, lowerLevelBytes);
   }
 
   /** True if a new start would find the state 'ok', ballast included. */

@@ -96,7 +96,7 @@ export class GarbageCollector {
   }
 
   private async step(): Promise<void> {
-    if (Number(this.db.getProperty('leveldb.num-files-at-level0')) >= LEVEL0_FILES_MAX) return;
+    if (this.db.levels.level0Files >= LEVEL0_FILES_MAX) return;
     if (this.logRanges.length > 0) return this.writer.runBulk(STEP_ROWS * STEP_ROW_BYTES, (sink) => this.deleteLog(sink, STEP_ROWS));
     const dead = this.deadSlots[0];
     if (dead === undefined) return;

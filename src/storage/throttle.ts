@@ -6,7 +6,7 @@
  * their bound, which shrinks with the free space (disk-space.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { levelBytes, type Database } from './database.ts';
+import type { Database } from './database.ts';
 import type { DiskSpace } from './disk-space.ts';
 
 const MIB = 1024 * 1024;
@@ -34,12 +34,17 @@ export class Throttle {
     if (this.#uncheckedBytes < CHECK_BYTES) return null;
     const mebibytes = this.#uncheckedBytes / MIB;
     this.#uncheckedBytes = 0;
-    return this.#isBehind() || this.#disk.state === 'hard' ? this.#wait(mebibytes) : null;
+    return this.#check(mebibytes);
   }
 
-  #isBehind(): boolean {
+  async #check(mebibytes: number): Promise<void> {
+    if ((await this.#isBehind()) || this.#disk.state === 'hard') await this.#wait(mebibytes);
+  }
+
+  async #isBehind(): Promise<boolean> {
+    await this.#db.measureLevels();
     this.#disk.refresh();
-    return this.#disk.upperLevelBytes > this.#disk.upperLevelBytesMax;
+    return this.#db.levels.upperBytes > this.#disk.upperLevelBytesMax;
   }
 
   #hasRoom(): boolean {
@@ -49,15 +54,18 @@ export class Throttle {
   async #wait(mebibytes: number): Promise<void> {
     const earliestWithoutRoom = performance.now() + mebibytes * WITHOUT_ROOM_MS_PER_MIB;
     await this.#awaitLevel1();
-    if (this.#isBehind() && this.#hasRoom()) {
+    if ((await this.#isBehind()) && this.#hasRoom()) {
       await this.#db.mergeLevel0();
       await this.#awaitLevel1();
     }
-    while (!this.#hasRoom() && performance.now() < earliestWithoutRoom) await sleep(POLL_MS);
+    while (!this.#hasRoom() && performance.now() < earliestWithoutRoom) {
+      await sleep(POLL_MS);
+      await this.#db.measureLevels();
+    }
   }
 
   async #awaitLevel1(): Promise<void> {
-    while (this.#isBehind() && levelBytes(this.#db, 1) > LEVEL1_RESTING_BYTES) {
+    while ((await this.#isBehind()) && this.#db.levels.level1Bytes > LEVEL1_RESTING_BYTES) {
       await sleep(POLL_MS);
       // After a failed compaction, level 1 would never shrink.
       await this.#db.assertWritable();

@@ -4,7 +4,8 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { levelBytes, openDatabase, upperLevelBytes } from '../../src/storage/database.ts';
+import { setImmediate } from 'node:timers/promises';
+import { openDatabase } from '../../src/storage/database.ts';
 import { DiskSpace } from '../../src/storage/disk-space.ts';
 import { DurableWriter } from '../../src/storage/durable-writer.ts';
 import { Throttle } from '../../src/storage/throttle.ts';
@@ -40,7 +41,8 @@ async function open(t: TestContext, writeBufferSize: number, totalBytes = LARGE_
       await writer.run((sink) => {
         for (const space of SPACES) sink.put(Uint8Array.of(space, batch), ROW);
       });
-      peakBytes = Math.max(peakBytes, upperLevelBytes(db));
+      await db.measureLevels();
+      peakBytes = Math.max(peakBytes, db.levels.upperBytes);
     }
     return peakBytes;
   }
@@ -67,8 +69,23 @@ test('a disk with room holds no write, and is measured once for each mebibyte', 
   const { statfs, throttle, write } = await open(t, 12 * MIB);
   await write(30);
   statfs.mock.resetCalls();
-  for (let batch = 0; batch < 2048; batch++) assert.equal(throttle.admit(1024), null);
+  for (let batch = 0; batch < 2048; batch++) await throttle.admit(1024);
   assert.equal(statfs.mock.callCount(), 2);
+});
+
+test("no property is read while the thread pool waits for LevelDB's mutex", async (t) => {
+  const { db, disk, throttle } = await open(t, 12 * MIB);
+  await db.put(Uint8Array.of(2), ROW);
+  const mutex = Promise.withResolvers<number>();
+  t.mock.method(db, 'approximateSize', () => mutex.promise);
+  const getProperty = t.mock.method(db, 'getProperty');
+  const admitted = throttle.admit(MIB);
+  disk.canCompact();
+  await setImmediate();
+  assert.equal(getProperty.mock.callCount(), 0);
+  mutex.resolve(0);
+  await admitted;
+  assert.ok(db.levels.upperBytes >= ROW.length);
 });
 
 test('fast writes do not pile up beside the compaction of a range', async (t) => {
@@ -100,7 +117,8 @@ test('a write fails if the compaction that it waits for has failed', async (t) =
   }
   await write(20);
   await db.flush();
-  assert.equal(levelBytes(db, 1), 20 * MIB);
+  await db.measureLevels();
+  assert.equal(db.levels.level1Bytes, 20 * MIB);
   volume.freeBytes = 48 * MIB;
   await assert.rejects(async () => throttle.admit(MIB), { code: 'LEVEL_IO_ERROR' });
 });
