@@ -12,7 +12,7 @@ import { IMAGES_SCHEMA } from './images/schema.ts';
 import { CALL_CHARGES, CALL_SOURCES, CALLS_SCHEMA } from './model-calls.ts';
 import { POSITIONS_SCHEMA } from './positions/schema.ts';
 import { ArchiveSetupError, type Queryable } from './postgres.ts';
-import { COMPRESSED_WORDS, FOLDED_WORDS, LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
+import { COMPRESSED_WORDS, FASTER_WORDS, FOLDED_WORDS, LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
 import { VIEWS } from './views.ts';
 
 /** Arbitrary number that no other program is likely to lock. */
@@ -100,12 +100,14 @@ ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
 /** The index + 1 is the schema version. Views that SWITCH_VIEWS creates are left out; version 3 changed only those. */
-export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA, FOLDED_WORDS];
+export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA, FOLDED_WORDS, FASTER_WORDS];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 /** The schema at which a rolling upgrade begins. Its views serve until facts/backfill.ts switches them. */
 const ROLLING_SCHEMA = 7;
 const FOLDING_SCHEMA = MIGRATIONS.indexOf(FOLDED_WORDS) + 1;
+/** A node that may not migrate works from this schema on. Later migrations only save time. */
+const SCHEMA_VERSION_MIN = FOLDING_SCHEMA;
 
 /**
  * Migrates the schema, or checks its version, and claims the archive for the cluster. An advisory lock serializes nodes
@@ -149,8 +151,8 @@ async function migrate(client: Client): Promise<void> {
 async function checkVersion(client: Client): Promise<void> {
   const found = await client.query<{ there: boolean }>(`SELECT to_regclass('fastpaca_migrations') IS NOT NULL AS there`);
   const current = found.rows[0]?.there === true ? await schemaVersion(client) : 0;
-  if (current < SCHEMA_VERSION) {
-    throw new ArchiveSetupError(`the archive's schema has version ${current} and this program needs ${SCHEMA_VERSION}; start one node with MIGRATE_ON_BOOT=true`);
+  if (current < SCHEMA_VERSION_MIN) {
+    throw new ArchiveSetupError(`the archive's schema has version ${current} and this program needs ${SCHEMA_VERSION_MIN}; start one node with MIGRATE_ON_BOOT=true`);
   }
 }
 

@@ -120,6 +120,17 @@ INSERT INTO fastpaca_unchecked_words (only_row) SELECT true WHERE EXISTS (SELECT
 COMMENT ON TABLE fastpaca_unchecked_words IS 'The words of later messages may be indexed by a former rule. Empty once none are';
 ${grantToWriters('fastpaca_unchecked_words')}`;
 
+/** Migration 13: the same words for less CPU. `translate` compares each character with each sign. */
+export const FASTER_WORDS = String.raw`
+CREATE OR REPLACE FUNCTION fastpaca_spaced(content text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE AS $$
+BEGIN
+  content := fastpaca_folded(fastpaca_unescaped(left(content, ${TEXT_MAX})));
+  IF octet_length(content) > length(content) THEN
+    content := regexp_replace(regexp_replace(content, '[\u2000-\u206f\u3000-\u303f]', ' ', 'g'), '[${UNSPACED}]', ' \& ', 'g');
+  END IF;
+  RETURN ${Array.from(JOINING).reduce((sql, sign) => `replace(${sql}, '${sign}', ' ')`, 'content')};
+END $$`;
+
 /** Messages in one row of `fastpaca_unindexed`, at most. */
 const RANGE_MESSAGES = 256;
 /** Part of the statement of a flush; `inserted` are its messages. */

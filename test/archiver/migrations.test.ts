@@ -20,6 +20,7 @@ test('a change of the schema needs a new migration', () => {
       'b62fb15d',
       'e64205e2',
       'd543ea53',
+      'c47512d5',
       '51edaa6d',
     ],
   );

@@ -6,6 +6,7 @@ import { joinRow, splitRow } from '../../archiver/archived-rows.ts';
 import type { ContextSlice } from '../../archiver/backlog.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import { ArchiveSetupError, type Queryable } from '../../archiver/postgres.ts';
+import { FOLDED_WORDS } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
 import { openAccess } from '../support/archive-access.ts';
@@ -52,6 +53,19 @@ describe('migrations', () => {
     await assert.rejects(prepareArchive(other, { migrate: false, clusterId: CLUSTER }), (error) => error instanceof ArchiveSetupError && /MIGRATE_ON_BOOT=true/.test(error.message));
     await prepareArchive(other, { migrate: true, clusterId: CLUSTER });
     await prepareArchive(other, { migrate: false, clusterId: CLUSTER });
+  });
+
+  test('schema 12 serves without a migration, and schema 13 has the same words', async (t) => {
+    const fresh = await openDatabase();
+    const other = await connect(fresh.url);
+    t.after(() => other.end().then(() => fresh.close()));
+    await prepareArchive(other, { migrate: true, clusterId: CLUSTER });
+    const spaced = async () => (await other.query(`SELECT fastpaca_spaced(format('A%1$sb%1$s%1$s c.d', chr(code))) FROM generate_series(1, 20000) AS code`)).rows;
+    const words = await spaced();
+    await other.query('DROP FUNCTION fastpaca_unescaped; DROP TABLE fastpaca_unchecked_words; DELETE FROM fastpaca_migrations WHERE version > 12');
+    await other.query(FOLDED_WORDS);
+    await prepareArchive(other, { migrate: false, clusterId: CLUSTER });
+    assert.deepEqual(await spaced(), words);
   });
 
   test('an archive that belongs to another cluster is refused', async () => {
