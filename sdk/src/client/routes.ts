@@ -1,12 +1,8 @@
-/** Routing table: which address is which node, which node leads which group, and how fast they answer. */
+/** Routing table: which address is which node, and which node leads which group. */
 
 const GROUPS = 256;
 const PROBE_MS = 2000;
 const PROBE_MS_MAX = 300_000;
-const PATIENCE_MS = 750;
-/** The first call also connects. */
-const FIRST_PATIENCE_MS = 2000;
-const SLOW_MEMORY_MS = 300_000;
 
 interface Address {
   /** null until an answer names the node, and after a failure. */
@@ -22,25 +18,10 @@ export class Routes {
   readonly #leaders = new Map<number, string | null>();
   /** For calls without a known leader. Random at first, so that clients spread over the nodes. */
   #usual: number;
-  #patienceMs = FIRST_PATIENCE_MS;
-  #slowUntil = 0;
 
   constructor(length: number) {
     this.#addresses = Array.from({ length }, () => ({ node: null, probeAt: 0, probeMs: PROBE_MS }));
     this.#usual = Math.floor(Math.random() * length);
-  }
-
-  /** Time after which a short call is probably on a dead connection. */
-  get patienceMs(): number {
-    return this.#patienceMs;
-  }
-
-  /** An answer that outlasted the patience shows a slow node or network. */
-  measured(ms: number): void {
-    const now = performance.now();
-    if (ms > this.#patienceMs) [this.#patienceMs, this.#slowUntil] = [2 * ms, now + SLOW_MEMORY_MS];
-    else if (ms > PATIENCE_MS) this.#slowUntil = now + SLOW_MEMORY_MS;
-    else if (now >= this.#slowUntil) this.#patienceMs = PATIENCE_MS;
   }
 
   /** The address to try first. `mayProbe`: the call can be repeated if that address fails. */

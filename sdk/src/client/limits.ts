@@ -1,0 +1,96 @@
+/** Limits on the load that a client causes: places for requests in flight, and a retry budget. */
+import { WaitQueue, type Order } from './wait-queue.ts';
+
+const PLACES = 64;
+/** A request that waits for a model, a leader or a lost machine must not keep the others out. */
+const LEASE_MS = 1000;
+/** Applies once a later request has succeeded, which shows that the nodes have room. */
+const OVERTAKEN_LEASE_MS = 250;
+const TOKENS_MAX = 32;
+const TOKENS_PER_SECOND = 2;
+const TOKENS_PER_SUCCESS = 0.2;
+/** Drafts and usage belong to model calls that are paid for. The cluster's routes are an operator's. */
+const URGENT = /^\/(contexts\/[^/]+\/(drafts|usage)|drafts|cluster)(\/|$)/;
+
+export interface Place {
+  readonly number: number;
+  readonly takenAt: number;
+}
+
+/** Semaphore with leases. */
+class Places {
+  readonly queue: WaitQueue<Place>;
+  /** Oldest first. */
+  readonly #taken = new Set<Place>();
+  #count = 0;
+  #newestSuccess = 0;
+
+  constructor(order: Order) {
+    this.queue = new WaitQueue(() => this.#take(), order);
+  }
+
+  release(place: Place, hasSucceeded: boolean): void {
+    if (hasSucceeded) this.#newestSuccess = Math.max(this.#newestSuccess, place.number);
+    this.#taken.delete(place);
+    this.queue.serve();
+  }
+
+  #take(): Place | null {
+    const now = performance.now();
+    if (this.#taken.size >= PLACES) {
+      const oldest = this.#taken.values().next().value as Place;
+      const leaseMs = oldest.number < this.#newestSuccess ? OVERTAKEN_LEASE_MS : LEASE_MS;
+      if (now - oldest.takenAt < leaseMs) return null;
+      this.#taken.delete(oldest);
+    }
+    const place = { number: ++this.#count, takenAt: now };
+    this.#taken.add(place);
+    return place;
+  }
+}
+
+/** Token bucket for retries after `overloaded`. */
+class RetryBudget {
+  readonly queue = new WaitQueue(() => this.#take(), 'adaptive');
+  #tokens = TOKENS_MAX;
+  #refilledAt = 0;
+
+  /** A retry that succeeds returns its token, so a backlog drains as soon as the nodes recover. */
+  succeeded(hadToken: boolean): void {
+    this.#add(TOKENS_PER_SUCCESS + (hadToken ? 1 : 0));
+    this.queue.serve();
+  }
+
+  #take(): true | null {
+    const now = performance.now();
+    this.#add((TOKENS_PER_SECOND * Math.max(0, now - this.#refilledAt)) / 1000);
+    this.#refilledAt = now;
+    if (this.#tokens < 1) return null;
+    this.#tokens--;
+    return true;
+  }
+
+  #add(tokens: number): void {
+    this.#tokens = Math.min(TOKENS_MAX, this.#tokens + tokens);
+  }
+}
+
+/** The limits of one class of calls. */
+export interface Lane {
+  readonly places?: Places;
+  readonly budget?: RetryBudget;
+}
+
+export const UNLIMITED: Lane = {};
+
+export class Limits {
+  readonly #ordinary = { places: new Places('adaptive'), budget: new RetryBudget() };
+  readonly #urgent = { places: new Places('fifo') };
+  /** Vercel's and Cloudflare's runtimes forbid one request to wake another. */
+  readonly #isEdge = 'EdgeRuntime' in globalThis || 'WebSocketPair' in globalThis;
+
+  laneOf(path: string): Lane {
+    if (this.#isEdge) return UNLIMITED;
+    return URGENT.test(path) ? this.#urgent : this.#ordinary;
+  }
+}
