@@ -14,7 +14,7 @@ import httpx
 import respx
 
 import run
-from fastpaca import AsyncClient, Client, FastpacaError, _keep_alive, _nodes, _pools
+from fastpaca import AsyncClient, Client, FastpacaError, _keep_alive, _nodes
 from fastpaca.langgraph import FastpacaSaver
 from fastpaca.openai_agents import FastpacaSession
 from proxy import Proxy
@@ -98,8 +98,8 @@ class HttpxTest(unittest.TestCase):
                 mocked(seen).access()
             self.assertEqual((seen.call_count, seen.call_args[0][0].extensions["timeout"]["read"]), (42, 30))
 
-    def test_100_calls_run_at_once_and_a_silent_writer_has_15_minutes(self) -> None:
-        self.assertEqual((_pools.CALLS_MAX, _keep_alive.SILENCE_MAX), (100, 900))
+    def test_a_silent_writer_has_15_minutes(self) -> None:
+        self.assertEqual(_keep_alive.SILENCE_MAX, 900)
 
     def test_compact_with_passes_its_options_and_gives_back_the_piece_after_100(self) -> None:
         answer = {"stored": False, "piece": None, "messages": [], "has_files": False}

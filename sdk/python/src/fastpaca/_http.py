@@ -7,7 +7,8 @@ import contextlib
 import os
 import socket
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import Any
 
 import httpx
 
@@ -16,6 +17,7 @@ from ._pools import Http, Pool
 
 NETWORK_ERRORS = (httpx.RequestError, OSError)
 NOT_SENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
+SILENCE_CHECK = 0.1
 
 
 async def exchange(net: Net, pool: Pool, http: Http, request: httpx.Request) -> Answer:
@@ -32,6 +34,27 @@ async def exchange(net: Net, pool: Pool, http: Http, request: httpx.Request) -> 
         await pool.release(http, is_reusable=False)
         raise
     return Answer(net, pool, http, response)
+
+
+async def watch(exchanging: Coroutine[Any, Any, Answer], gives_up: Callable[[float], bool]) -> Answer:
+    """Cancels an asynchronous exchange once ``gives_up`` says so. It gets the seconds without an answer."""
+
+    def discard(task: asyncio.Task[Answer]) -> None:
+        if not task.cancelled() and task.exception() is None:
+            task.result().abort()
+
+    sent_at = time.monotonic()
+    task = asyncio.create_task(exchanging)
+    try:
+        while not task.done():
+            if gives_up(time.monotonic() - sent_at):
+                raise httpx.ReadTimeout("timed out")
+            await asyncio.wait([task], timeout=SILENCE_CHECK)
+    except BaseException:
+        task.cancel()
+        task.add_done_callback(discard)
+        raise
+    return task.result()
 
 
 class Answer:

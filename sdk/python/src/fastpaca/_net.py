@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
+import threading
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from typing import Any, TypeVar
@@ -32,8 +33,44 @@ def iterate(items: AsyncIterator[T]) -> Iterator[T]:
             yield run(items.__anext__())
 
 
+class ThreadWakeup:
+    """Ends the current or the next wait of one thread."""
+
+    def __init__(self) -> None:
+        self._event = threading.Event()
+
+    def set(self) -> None:
+        self._event.set()
+
+    async def wait(self, seconds: float) -> None:
+        self._event.wait(min(seconds, threading.TIMEOUT_MAX))
+        self._event.clear()
+
+
+class TaskWakeup:
+    """Ends the current or the next wait of one task, from any thread."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._event = asyncio.Event()
+
+    def set(self) -> None:
+        # The loop may be closed.
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(self._event.set)
+
+    async def wait(self, seconds: float) -> None:
+        timer = self._loop.call_later(seconds, self._event.set)
+        try:
+            await self._event.wait()
+        finally:
+            timer.cancel()
+        self._event.clear()
+
+
 class BlockingNet:
     is_async = False
+    wakeup = ThreadWakeup
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
@@ -51,6 +88,7 @@ class BlockingNet:
 
 class AsyncioNet:
     is_async = True
+    wakeup = TaskWakeup
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -86,3 +124,4 @@ class AsyncioNet:
 
 
 Net = BlockingNet | AsyncioNet
+Wakeup = ThreadWakeup | TaskWakeup

@@ -16,11 +16,6 @@ from urllib.parse import unquote_to_bytes
 GROUPS = 256
 PROBE = 2.0
 PROBE_MAX = 300.0
-PATIENCE = 0.75
-FIRST_PATIENCE = 2.0
-"""The first call also connects."""
-SLOW = 300.0
-"""A slow answer is remembered for this long."""
 
 
 def group_of(path: str) -> int | None:
@@ -43,19 +38,6 @@ class Nodes:
         self._leaders: dict[int | None, str | None] = {}
         # Any node at first, so that clients spread over the nodes.
         self._usual = random.randrange(length)
-        self.patience = FIRST_PATIENCE
-        """Time after which a short call is probably on a dead connection."""
-        self._slow_until = 0.0
-
-    def measured(self, seconds: float) -> None:
-        """A short call was answered. An answer that outlasted the patience shows a slow node or network."""
-        now = time.monotonic()
-        if seconds > self.patience:
-            self.patience, self._slow_until = 2 * seconds, now + SLOW
-        elif seconds > PATIENCE:
-            self._slow_until = now + SLOW
-        elif now >= self._slow_until:
-            self.patience = PATIENCE
 
     def first(self, group: int | None, *, may_probe: bool) -> int:
         """Index of the address to ask first. ``may_probe``: the call can be repeated if that address fails."""

@@ -16,11 +16,12 @@ from typing import Any, NamedTuple
 
 import httpx
 
+from ._limits import PLACES, Limits
 from ._net import run
 
 Http = httpx.Client | httpx.AsyncClient
-CALLS_MAX = 100
-"""Concurrent calls of one event loop; others wait. Also the idle httpx clients of a pool."""
+IDLE_CLIENTS_MAX = 2 * PLACES
+"""One for each place of both lanes."""
 IDLE_MAX = 60.0
 """Below the time after which a node closes an idle connection."""
 
@@ -46,7 +47,7 @@ class Pool:
     def __init__(self, owner: Owner, shared: Http | None, *, closes_shared: bool) -> None:
         self.owner = owner
         self.shared = shared
-        self.slot = asyncio.Semaphore(CALLS_MAX) if owner.loop else contextlib.nullcontext()
+        self.limits = Limits()
         self._idle: list[Http] = [shared] if shared and closes_shared else []
         self._is_closed = False
 
@@ -63,7 +64,7 @@ class Pool:
     async def release(self, http: Http, *, is_reusable: bool) -> None:
         if http is self.shared:
             return
-        if is_reusable and not self._is_closed and len(self._idle) < CALLS_MAX:
+        if is_reusable and not self._is_closed and len(self._idle) < IDLE_CLIENTS_MAX:
             self._idle.append(http)
         else:
             await _close_all([http])

@@ -14,6 +14,7 @@ import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Literal, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 from uuid import UUID
@@ -21,10 +22,12 @@ from uuid import UUID
 import httpx
 
 from ._errors import FastpacaError, refusal
-from ._http import NETWORK_ERRORS, NOT_SENT, Answer, exchange
+from ._http import NETWORK_ERRORS, NOT_SENT, Answer, exchange, watch
+from ._limits import UNLIMITED, Admission
 from ._net import Net
 from ._nodes import Nodes, group_of
-from ._pools import Owner, Pools, current_owner
+from ._patience import Kind, Patience
+from ._pools import Http, Owner, Pool, Pools, current_owner
 
 T = TypeVar("T")
 Key = str | Callable[[], str]
@@ -72,6 +75,10 @@ class Request:
     body: bytes | None = None
     group: int | None = None
     is_stream: bool = False
+
+    @property
+    def kind(self) -> Kind:
+        return "read" if self.method == "GET" else "write"
 
     @property
     def is_short(self) -> bool:
@@ -126,9 +133,11 @@ class Transport:
         self._tenant = None if tenant is None else _checked_tenant(tenant)
         self._key = os.environ.get("FASTPACA_API_KEY", "").split(",")[0] if key is None else key
         self._timeout = timeout
+        self._queue_timeout = timeout
         self._retries = retries
         self._pools = pools
         self._nodes = Nodes(len(self.urls))
+        self._patience = Patience()
         self._has_tls = any(urlsplit(url).scheme == "https" for url in self.urls)
 
     def __deepcopy__(self, memo: object) -> Transport:
@@ -141,7 +150,8 @@ class Transport:
 
     def without_retries(self, timeout: float) -> Transport:
         """The same nodes, key and pools. Each node is asked once, for at most ``timeout`` seconds."""
-        return self._copy(_timeout=min(timeout, self._timeout), _retries=0)
+        timeout = min(timeout, self._timeout)
+        return self._copy(_timeout=timeout, _queue_timeout=timeout, _retries=0)
 
     def impatient(self) -> Transport:
         """For calls that readers of a draft wait for: a node that hangs is left soon."""
@@ -211,8 +221,7 @@ class Transport:
         request = Request(
             method, _target(path, query), headers or {}, None if body is None else encode(body), group_of(path)
         )
-        async with self._pools.current(self.net.is_async).slot:
-            text = await self._repeat(request, Answer.body, repeat, self._retries)
+        text = await self._repeat(request, Answer.body, repeat, self._retries)
         return json.loads(text) if text else None
 
     async def send_for_warning(self, method: str, path: str, query: Mapping[str, Any]) -> tuple[Any, str | None]:
@@ -221,17 +230,17 @@ class Transport:
         async def read(answer: Answer, deadline: float) -> tuple[Any, str | None]:
             return json.loads(await answer.body(deadline) or "null"), answer.headers.get("fastpaca-warning")
 
-        async with self._pools.current(self.net.is_async).slot:
-            return await self._repeat(Request(method, _target(path, query), {}), read, "always", self._retries)
+        return await self._repeat(Request(method, _target(path, query), {}), read, "always", self._retries)
 
     async def send_once(self, path: str, body: Any, *, group: int | None, timeout: float) -> Any:
         """One attempt of a POST, at the node of ``group``."""
-        index, request = self.node_of(group), Request("POST", _target(path, None), {}, encode(body))
+        request = Request("POST", _target(path, None), {}, encode(body))
+        admission = self._admission(request)
+        if expired := await admission.enter(None):
+            raise expired
+        once = self.without_retries(timeout)
         try:
-            async with self._pools.current(self.net.is_async).slot:
-                return json.loads(
-                    await self.without_retries(timeout)._attempt(index, request, Answer.body, is_new=False)
-                )
+            return json.loads(await once._attempt(self.node_of(group), request, Answer.body, admission, is_new=False))
         except AttemptFailed as failure:
             raise failure.error from failure.__cause__
 
@@ -257,27 +266,42 @@ class Transport:
         finally:
             await self._pools.close(self.net.is_async)
 
+    def _admission(self, request: Request) -> Admission:
+        limits = self._pools.current(self.net.is_async).limits
+        lane = UNLIMITED if request.is_stream else limits.lane_of(request.target)
+        return Admission(self.net, lane, self._queue_timeout)
+
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
+        started_at = self._first_sent_at or time.monotonic()
+        admission = self._admission(request)
+        if expired := await admission.enter(None):
+            raise expired
+        # Chosen after the wait, in which a node may have failed.
         urls, first = self.urls, self._nodes.first(request.group, may_probe=repeat == "always")
         ready_at: dict[str, float] = {}
         is_unknown, may_renew = False, callable(self._key)
-        started_at = self._first_sent_at or time.monotonic()
+        error: FastpacaError | None = None
+        was_silent = False
         hasty = min(HASTY_ATTEMPTS, retries or 0) if self._timeout == TIMEOUT and request.is_short else 0
         for attempt in itertools.count():
-            patience = self._nodes.patience if attempt < hasty else None
+            is_hasty = attempt < hasty
             index = (first + attempt) % len(urls)
             url = urls[index]
             if (wait := ready_at.get(url, 0) - time.monotonic()) > 0:
                 await self.net.sleep(wait)
-            if request.method != "GET" and (attempt > 0 or self._first_sent_at):
-                # A write must not outlive an erasure that came after its first attempt.
-                age = round((time.monotonic() - started_at) * 1000)
+            # A call that leaves a dead connection has had its turn.
+            if error and not was_silent and (expired := await admission.enter(error)):
+                raise _with_unknown_outcome(expired) if is_unknown else expired
+            if request.kind == "write" and (attempt > 0 or self._first_sent_at or admission.has_waited):
+                # A write must not outlive an erasure that came after the call began.
+                age = int((time.monotonic() - started_at) * 1000)
                 request = replace(request, headers={**request.headers, "fastpaca-retry-age": str(age)})
             try:
                 # A node may close an idle connection at any time, which looks like a lost answer.
-                return await self._attempt(index, request, read, is_new=repeat == "never", patience=patience)
+                return await self._attempt(index, request, read, admission, is_new=repeat == "never", is_hasty=is_hasty)
             except AttemptFailed as failure:
                 error = failure.error
+                was_silent = is_hasty and isinstance(failure.__cause__, httpx.TimeoutException)
                 if error.status in NODE_FAILED:
                     self._nodes.failed(index)
                 is_unknown = is_unknown or error.outcome == "unknown"
@@ -293,21 +317,23 @@ class Transport:
                 is_refused = not failure.is_transient or failure.retry_after > RETRY_AFTER_MAX
                 if is_out or is_refused or (repeat == "never" and is_unknown):
                     # The last answer counts only if it is one, and if it is about all attempts.
-                    if is_unknown and (failure.is_transient or repeat != "always") and error.outcome != "unknown":
-                        error.outcome = "unknown"
-                        error.args = (f"{error} An earlier attempt may have been applied.",)
+                    if is_unknown and (failure.is_transient or repeat != "always"):
+                        error = _with_unknown_outcome(error)
                     raise error from failure.__cause__
-                was_silent = patience is not None and isinstance(failure.__cause__, httpx.TimeoutException)
                 pause = 0 if was_silent else backoff(attempt // len(urls))
                 ready_at[url] = time.monotonic() + failure.retry_after + pause
         raise AssertionError("unreachable")
 
     async def _attempt(
-        self, index: int, request: Request, read: Read[T], *, is_new: bool, patience: float | None = None
+        self, index: int, request: Request, read: Read[T], admission: Admission, *, is_new: bool, is_hasty: bool = False
     ) -> T:
+        """Releases the place that ``admission`` holds."""
+        has_succeeded = False
         try:
-            asking = self._ask(index, request, read, is_new=is_new, patience=patience)
-            return await self.net.within(self._timeout, asking)
+            asking = self._ask(index, request, read, is_new=is_new, is_hasty=is_hasty)
+            result = await self.net.within(self._timeout, asking)
+            has_succeeded = True
+            return result
         except NETWORK_ERRORS as cause:
             reason = str(cause) or type(cause).__name__
             url = self.urls[index]
@@ -315,23 +341,44 @@ class Transport:
             is_sent = request.method != "GET" and not isinstance(cause, NOT_SENT)
             error = FastpacaError(message, code="unreachable", outcome="unknown" if is_sent else "not_applied")
             raise AttemptFailed(error, is_transient=not _is_untrusted(cause)) from cause
+        finally:
+            admission.leave(has_succeeded)
 
-    async def _ask(self, index: int, request: Request, read: Read[T], *, is_new: bool, patience: float | None) -> T:
+    async def _exchange_hastily(self, pool: Pool, http: Http, sent: httpx.Request, kind: Kind) -> Answer:
+        """As ``exchange``, but raises a timeout if the connection seems dead."""
+        patience, timeouts = self._patience, sent.extensions["timeout"]
+        limit = min(patience.fixed_limit(kind), timeouts["connect"])
+        timeouts["connect"] = limit
+        # Watching costs a task, so it begins only when the nodes seem slow.
+        if pool.owner.loop and limit > patience.least:
+            return await watch(exchange(self.net, pool, http, sent), partial(patience.try_give_up, kind))
+        timeouts["read"] = limit
+        try:
+            answer = await exchange(self.net, pool, http, sent)
+        except httpx.TimeoutException:
+            patience.gave_up(kind)
+            raise
+        # httpx looks the limit up again when it begins to read the body.
+        timeouts["read"] = self._timeout
+        return answer
+
+    async def _ask(self, index: int, request: Request, read: Read[T], *, is_new: bool, is_hasty: bool) -> T:
         url, deadline = self.urls[index], time.monotonic() + self._timeout
         headers = self._headers(request)
         pool = self._pools.current(self.net.is_async)
         http = pool.take(self._pools.tls(self._has_tls), is_new=is_new)
         # Connecting fails before the deadline, which tells that nothing was sent.
-        timeout = httpx.Timeout(self._timeout, connect=patience or self._timeout * 0.9, read=patience or self._timeout)
+        timeout = httpx.Timeout(self._timeout, connect=self._timeout * 0.9)
         sent = http.build_request(
             request.method, url + request.target, headers=headers, content=request.body, timeout=timeout
         )
         sent_at = time.monotonic()
-        answer = await exchange(self.net, pool, http, sent)
-        # httpx looks the limit up again when it begins to read the body.
-        sent.extensions["timeout"]["read"] = self._timeout
+        if is_hasty:
+            answer = await self._exchange_hastily(pool, http, sent, request.kind)
+        else:
+            answer = await exchange(self.net, pool, http, sent)
         if request.is_short:
-            self._nodes.measured(time.monotonic() - sent_at)
+            self._patience.answered(request.kind, time.monotonic() - sent_at, was_hasty=is_hasty)
         if answer.status not in TRANSIENT:
             self._nodes.answered(index, request.group, answer.headers)
         is_api = answer.status == 204 or answer.headers.get("content-type", "").startswith(ANSWERS)
@@ -358,6 +405,13 @@ class Transport:
         if any(re.search(r"[\0\n-\r]", value) for value in headers.values()):
             raise ValueError("A key or an idempotency key must not contain line breaks.")
         return {name.encode(): value.strip().encode("latin-1") for name, value in headers.items()}
+
+
+def _with_unknown_outcome(error: FastpacaError) -> FastpacaError:
+    if error.outcome != "unknown":
+        error.outcome = "unknown"
+        error.args = (f"{error} An earlier attempt may have been applied.",)
+    return error
 
 
 def _user_header(user: str) -> str:
