@@ -30,6 +30,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'live',
       'memory',
       'nodes',
+      'peak',
       'people',
       'recall',
       'recordings',

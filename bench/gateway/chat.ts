@@ -21,6 +21,15 @@ interface ChatOptions {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
+export class WrongAnswer extends Error {
+  readonly status: number;
+
+  constructor(url: string, status: number, text: string) {
+    super(`${url} answered ${status}: ${text.slice(-300)}`);
+    this.status = status;
+  }
+}
+
 /** All conversations have the same messages. */
 const texts: string[] = [];
 
@@ -61,7 +70,7 @@ export class Chat {
     const end = performance.now() - start;
     const said = [...text.matchAll(/"content":"([^"]*)"/g)].map(([, piece]) => piece).join('');
     if (said !== textOf(this.length + 1, answerBytes) || (stream && !text.includes('[DONE]')))
-      throw new Error(`${url} answered ${answer.statusCode}: ${text.slice(-300)}`);
+      throw new WrongAnswer(url, answer.statusCode, text);
     this.length += 2;
     return { first, end };
   }

@@ -12,9 +12,12 @@ import { promisify } from 'node:util';
 import { stringify } from 'yaml';
 import { newDirectory } from '../storage/stores.ts';
 import { ROOT } from '../support/programs.ts';
+import { TOOLS } from '../support/tools.ts';
 
 /** bench.long.ts and remembered.long.ts run these. */
 const ELSEWHERE = ['app-url', 'cpu', 'gateway', 'live', 'main', 'remembered', 'summaries'];
+
+const PEAK = 'peak --runs 1 --warmup 0.1 --capacity 0.1 --peak 0.5 --after 0.5 --skip 0.1';
 
 /** Commands, and what each prints near its end. */
 const RUNS: Readonly<Record<string, RegExp>> = {
@@ -34,6 +37,11 @@ const RUNS: Readonly<Record<string, RegExp>> = {
   'memory --imports 1 --megabytes 1 --rest 1': /1 s later( \| [1-9]\d*){4}/,
   'nodes --nodes 1,3 --contexts 4 --warmup 1 --rate 20 --runs 1 --seconds 0.5':
     /^\| 3 \| 256 to 256 \| \d+ to \d+( \| -?[\d.,]+){5} /m,
+  [`${PEAK} --subject client`]: /Elections \| \d/,
+  [`${PEAK} --subject plain`]: /Elections \| \d/,
+  [`${PEAK} --subject python --python ${TOOLS}/python/bin/python`]: /Elections \| \d/,
+  [`${PEAK} --subject app-url`]: /gave (\d+) answers, and \1 are stored/,
+  [`${PEAK} --subject context-url`]: /gave (\d+) answers, and \1 are stored/,
   'people --contexts 1000 --rounds 1': /By updated_at: median, ms \| \d/,
   'recall locomo.json': /^all +100.0% of 2 /m,
   'recall locomo.json --window': /recall_tokens 1000:[^]*^all +100.0% of 2 /m,
@@ -109,6 +117,7 @@ test('a missing file or checkout, and sizes that contradict each other, exit wit
     'year --from none',
     'erasure --conversations 10',
     'scale --nodes 4',
+    'peak --after 5',
   ]) {
     await assert.rejects(bench(command), { code: 2 }, command);
   }
