@@ -6,6 +6,7 @@ import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
 import { call, type ClusterView, type NodeProcess } from '../support/processes.ts';
 import { failOver } from './failover.ts';
+import { playPeak } from './peak.ts';
 import { viewOf, type Site } from './site.ts';
 import { shrinkDisk } from './small-disk.ts';
 
@@ -161,6 +162,9 @@ const INJECT = {
     await journal.until('a flush', flush.isHeld).then(last);
     await flush.deliver();
   },
+  peak: (plan) => playPeak(plan, plan.last),
+  /** The node dies while the cluster refuses calls, and restarts under the same load. */
+  'peak-kill': (plan) => playPeak(plan, () => kill(plan, [plan.victim], true).then(plan.last)),
   'small-disk': shrinkDisk,
   failover: failOver,
   drain,

@@ -41,6 +41,7 @@ const CHECKS = [
   ...(['recall', 'file read', 'file gone'] as const),
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
+  ...(['append of a peak is there once', 'refused append is absent'] as const),
   ...(['job archive is ok', 'rollback in a log'] as const),
   ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
   ...(['kept text in Postgres', 'summary covers the rest', 'recalled passages'] as const),
