@@ -259,6 +259,10 @@ class WholeWindow extends RenderedWindow {
     this.next = window.firstSeq;
   }
 
+  isAheadOf({ lastSeq }: WindowView): boolean {
+    return this.next > lastSeq + 1;
+  }
+
   /** Whether `window` is this one, or has only grown since. */
   isBeginningOf(window: WindowState, { name, isTextOnly, keepsUiSteps }: Dialect): boolean {
     return this.dialect.name === name && this.dialect.isTextOnly === isTextOnly && this.dialect.keepsUiSteps === keepsUiSteps && this.window.replacementVersion === window.replacementVersion && sameSelection(this.window, window);
@@ -385,13 +389,14 @@ export class RenderCache {
     this.contexts = contexts;
   }
 
-  /** The window of `view`, which leaves nothing out; null if it is too large to cache. Throws what reading rows throws. */
+  /** The window of `view`, which leaves nothing out; null if it is too large to cache, or older than the cached one. Throws what reading rows throws. */
   window(rows: Rows, id: string, view: WindowView, provider: Provider | null, marks: MarkRequest | null = null, dialect = NO_DIALECT): (WindowText & { readonly segments: readonly Segment[] }) | null {
     const context = this.contextOf(id);
     const shape = dialect.keepsSpelling === true ? `${provider} as spelt` : provider;
     try {
       for (;;) {
         const before = context.windows.get(shape);
+        if (before?.isAheadOf(view) === true) return null;
         const whole = before?.isBeginningOf(view.window, dialect) === true ? before : new WholeWindow(provider, view.window, dialect);
         context.windows.set(shape, whole);
         const isSmall = whole.extend(rows, id, view, before);

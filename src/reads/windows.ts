@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, droppedUpTo, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, droppedUpTo, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, sameSelection, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
@@ -13,7 +13,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const dialect = query.provider === null ? NO_DIALECT : dialectIn(view, query);
   const etag = etagOf(scopeOf(id, header), view, query, dialect);
   if (query.ifNoneMatch !== null && matches(query.ifNoneMatch, etag)) return { body: Buffer.alloc(0), etag, notModified: true };
-  // Windows of the past may need archived messages, and are read too seldom to be cached.
+  // Most windows of the past may need archived messages, and are read too seldom to be cached.
   const isPresent = query.atVersion === null;
   const cached = isPresent ? cache.answer(id, etag) : null;
   if (cached !== null) return { body: cached.body, fields: cached.fields, etag, notModified: false };
@@ -25,7 +25,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const cacheKey = marks === null ? null : promptCacheKey(marks);
   const isWhole = recall === null && query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const droppedTo = query.asSpelt === true ? droppedUpTo({ rows, context: id, view, query }) : null;
-  const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks, dialect) : null;
+  const whole = isWhole && (isPresent || hasOnlyGrown(view, header)) ? cache.window(rows, id, view, provider, marks, dialect) : null;
   if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, droppedTo, cacheKey, dialect }), etag, notModified: false };
   const projection = withPassages(projectView(rows, id, view, query), recall);
   if (projection.tooLarge) throw windowTooLarge();
@@ -39,6 +39,12 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const content = contentOf(view, query, { ...text, ...projection, droppedTo, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
   if (isPresent) cache.keepAnswer(id, { ...content, etag });
   return { ...content, etag, notModified: false };
+}
+
+/** Whether the present window begins with that of `view`. Overlapping turns of one context ask for such windows. */
+function hasOnlyGrown({ version, window }: WindowView, header: ContextHeader): boolean {
+  if (header.editedVersion > version || header.lost !== undefined) return false;
+  return window.replacementVersion === header.window.replacementVersion && sameSelection(window, header.window);
 }
 
 export const NO_ANSWER = { body: Buffer.alloc(0), etag: '', notModified: false };

@@ -19,7 +19,7 @@ const REDIRECTS_MAX = 3;
 const PENDING_MAX = 65_536;
 const PENDING_BYTES_MAX = 256 * 1024 * 1024;
 /** Unanswered writes at which a leader is busy. Another node gets fewer, because they pass no door there. */
-export const UNANSWERED_MAX = { here: 256, elsewhere: 64 } as const;
+export const UNANSWERED_MAX = { here: 128, elsewhere: 64 } as const;
 
 /** Part of the topology table that routing reads. */
 export interface Placement {

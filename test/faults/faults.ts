@@ -94,7 +94,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'deny-open-write': {
     source: 'src/replication/router.ts',
-    from: 'isOpen = true;',
+    from: 'setOpen(true);',
     to: '',
     file: 'test/replication/router.test.ts',
     test: 'at its deadline, a write is not_applied only if no attempt is open',
