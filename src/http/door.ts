@@ -19,7 +19,7 @@ export const BURST_MS = 5000;
 const POLL_MS = 2;
 
 export interface Arrival {
-  /** Lanes take turns, and so do the clients in a lane. A held call holds only its lane. */
+  /** One of a few. Lanes take turns, and so do their clients. Each is held and shed alone. */
   readonly lane: string;
   readonly client: string;
   /** Its work, in small calls. */
@@ -33,13 +33,13 @@ export interface Arrival {
   refuse(): void;
 }
 
-export interface EventLoop {
+export interface Scheduler {
   now(): number;
   afterTurn(work: () => void): void;
   after(ms: number, work: () => void): void;
 }
 
-const REAL_LOOP: EventLoop = {
+const REAL_LOOP: Scheduler = {
   now: () => performance.now(),
   afterTurn: (work) => setImmediate(work),
   after: (ms, work) => setTimeout(work, ms),
@@ -50,21 +50,62 @@ interface Waiter {
   readonly since: number;
 }
 
-/** Waiters by client, the next in turn first. */
-type Lane = Map<string, Set<Waiter>>;
+class Lane {
+  /** The next in turn first. No set is empty. */
+  readonly #clients = new Map<string, Set<Waiter>>();
+  /** The oldest first. */
+  readonly #refusable = new Set<Waiter>();
+  /** The latest period in which calls were late without a break. */
+  readonly #late = { since: 0, until: -1 };
+
+  get isEmpty(): boolean {
+    return this.#clients.size === 0;
+  }
+
+  add(waiter: Waiter): void {
+    const { client, mayBeRefused } = waiter.call;
+    const ofClient = this.#clients.get(client) ?? new Set();
+    this.#clients.set(client, ofClient.add(waiter));
+    if (mayBeRefused) this.#refusable.add(waiter);
+  }
+
+  /** Null if the lane is empty or held. */
+  takeNext(): Waiter | null {
+    const [ofClient = []] = this.#clients.values();
+    const [waiter] = ofClient;
+    if (waiter === undefined || waiter.call.isHeld()) return null;
+    this.#remove(waiter);
+    moveToEnd(this.#clients, waiter.call.client);
+    return waiter;
+  }
+
+  refuseLate(now: number): void {
+    for (const waiter of this.#refusable) {
+      if (now - waiter.since < LATE_MS) return;
+      if (waiter.since > this.#late.until) this.#late.since = waiter.since;
+      this.#late.until = now;
+      if (now - this.#late.since < BURST_MS) return;
+      this.#remove(waiter);
+      waiter.call.refuse();
+    }
+  }
+
+  #remove(waiter: Waiter): void {
+    const ofClient = this.#clients.get(waiter.call.client);
+    this.#refusable.delete(waiter);
+    ofClient?.delete(waiter);
+    if (ofClient?.size === 0) this.#clients.delete(waiter.call.client);
+  }
+}
 
 /** The node's connections bound the waiters. */
 export class Door {
-  readonly #loop: EventLoop;
+  readonly #loop: Scheduler;
   /** The next in turn first. */
   readonly #lanes = new Map<string, Lane>();
-  /** The oldest first. */
-  readonly #refusable = new Set<Waiter>();
   #weightLeft = WEIGHT_PER_TURN;
   #isTurnOpen = false;
   #isPolling = false;
-  /** The latest period in which calls were late without a break. */
-  #late = { since: 0, until: -1 };
 
   constructor(loop = REAL_LOOP) {
     this.#loop = loop;
@@ -72,15 +113,14 @@ export class Door {
 
   enter(call: Arrival): void {
     this.#openTurn();
-    if (this.#weightLeft > 0 && !this.#lanes.has(call.lane) && !call.isHeld()) {
-      return this.#start(call, 0);
-    }
-    const waiter = { call, since: this.#loop.now() };
-    const lane: Lane = this.#lanes.get(call.lane) ?? new Map();
-    const ofClient = lane.get(call.client) ?? new Set();
-    lane.set(call.client, ofClient.add(waiter));
+    const lane = this.#lanes.get(call.lane) ?? new Lane();
     this.#lanes.set(call.lane, lane);
-    if (call.mayBeRefused) this.#refusable.add(waiter);
+    if (this.#weightLeft > 0 && lane.isEmpty && !call.isHeld()) this.#start(call, 0);
+    else lane.add({ call, since: this.#loop.now() });
+  }
+
+  get #hasWaiters(): boolean {
+    return [...this.#lanes.values()].some((lane) => !lane.isEmpty);
   }
 
   #start(call: Arrival, waitedMs: number): void {
@@ -97,12 +137,12 @@ export class Door {
   readonly #nextTurn = (): void => {
     this.#isTurnOpen = false;
     this.#weightLeft = WEIGHT_PER_TURN;
-    if (this.#lanes.size === 0) return;
+    if (!this.#hasWaiters) return;
     const now = this.#loop.now();
-    this.#refuseLate(now);
+    for (const lane of this.#lanes.values()) lane.refuseLate(now);
     this.#startWaiters(now);
     if (this.#weightLeft < WEIGHT_PER_TURN) this.#openTurn();
-    else if (this.#lanes.size > 0) this.#poll();
+    else if (this.#hasWaiters) this.#poll();
   };
 
   #poll(): void {
@@ -114,39 +154,15 @@ export class Door {
     });
   }
 
-  #refuseLate(now: number): void {
-    for (const waiter of this.#refusable) {
-      if (now - waiter.since < LATE_MS) return;
-      if (waiter.since > this.#late.until) this.#late.since = waiter.since;
-      this.#late.until = now;
-      if (now - this.#late.since < BURST_MS) return;
-      this.#remove(waiter);
-      waiter.call.refuse();
-    }
-  }
-
   /** A lane that moves to the end is reached again by this loop. */
   #startWaiters(now: number): void {
     for (const [name, lane] of this.#lanes) {
       if (this.#weightLeft <= 0) return;
-      const [ofClient = []] = lane.values();
-      const [waiter] = ofClient;
-      if (waiter === undefined || waiter.call.isHeld()) continue;
-      this.#remove(waiter);
-      moveToEnd(lane, waiter.call.client);
+      const waiter = lane.takeNext();
+      if (waiter === null) continue;
       moveToEnd(this.#lanes, name);
       if (!waiter.call.hasLeft()) this.#start(waiter.call, now - waiter.since);
     }
-  }
-
-  #remove(waiter: Waiter): void {
-    const { call } = waiter;
-    const lane = this.#lanes.get(call.lane);
-    const ofClient = lane?.get(call.client);
-    this.#refusable.delete(waiter);
-    ofClient?.delete(waiter);
-    if (ofClient?.size === 0) lane?.delete(call.client);
-    if (lane?.size === 0) this.#lanes.delete(call.lane);
   }
 }
 

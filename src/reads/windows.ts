@@ -41,9 +41,9 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   return { ...content, etag, notModified: false };
 }
 
-/** Whether the present window begins with that of `view`. Overlapping turns of one context ask for such windows. */
+/** Whether `view` is an earlier window with which the present one begins. Overlapping turns of one context ask for such windows. */
 function hasOnlyGrown({ version, window }: WindowView, header: ContextHeader): boolean {
-  if (header.editedVersion > version || header.lost !== undefined) return false;
+  if (version === header.version || header.editedVersion > version || header.lost !== undefined) return false;
   return window.replacementVersion === header.window.replacementVersion && sameSelection(window, header.window);
 }
 

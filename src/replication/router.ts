@@ -101,9 +101,8 @@ export class Router {
     return hint !== undefined && this.network.isUp(hint) ? hint : null;
   }
 
-  /** Whether the group's leader, its disk or its followers lag behind this node's writes. Without a group: whether any leader lags far. */
-  isBusy(group: GroupId | null): boolean {
-    if (group === null) return Math.max(...this.unanswered.values()) >= UNANSWERED_MAX.here;
+  /** Whether the group's leader, its disk or its followers lag behind this node's writes. */
+  isBusy(group: GroupId): boolean {
     const leader = this.leaderNode(group);
     if (leader === null) return false;
     const max = leader === this.options.self ? UNANSWERED_MAX.here : UNANSWERED_MAX.elsewhere;

@@ -198,12 +198,9 @@ test('a leader is busy while it owes many answers, not counting those for chunks
   const chunks = { context: 'c', draft: 'd', offset: 0, lines: Buffer.from('1\n') };
   const add = encodeCommand({ type: 'draft_add', ...chunks }, COMMAND_FORMAT);
   const calls = [reply, ...send(UNANSWERED_MAX.here, add)];
-  const busy = () => ({ leader: router.isBusy(0), any: router.isBusy(null) });
-  assert.deepEqual(busy(), { leader: false, any: false });
+  assert.equal(router.isBusy(0), false);
   calls.push(...send(UNANSWERED_MAX.elsewhere - 1, Uint8Array.of(1)));
-  assert.deepEqual(busy(), { leader: true, any: false });
-  calls.push(...send(UNANSWERED_MAX.here, Uint8Array.of(1)));
-  assert.deepEqual(busy(), { leader: true, any: true });
+  assert.equal(router.isBusy(0), true);
   await Promise.allSettled(calls);
-  assert.deepEqual(busy(), { leader: false, any: false });
+  assert.equal(router.isBusy(0), false);
 });

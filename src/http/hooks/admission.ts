@@ -1,5 +1,6 @@
 /** Sends the calls of the API through the node's door, and tells it what each one needs. */
 import type { FastifyInstance, FastifyRequest } from 'fastify';
+import { GROUP_COUNT } from '../../base/constants.ts';
 import { groupOf } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
@@ -43,8 +44,8 @@ export function admitCalls(api: FastifyInstance, options: Options): void {
       isHeld,
       client: clientOf(request),
       weight: weightOf(request),
-      mayBeRefused: !request.call.isPaid,
-      hasLeft: () => reply.raw.closed && !request.call.isPaid,
+      mayBeRefused: !request.call.followsModel,
+      hasLeft: () => reply.raw.closed,
       start(waitedMs) {
         if (waitedMs > 0) waited.observe(waitedMs);
         done();
@@ -59,11 +60,11 @@ export function admitCalls(api: FastifyInstance, options: Options): void {
 
 /** Each leader has a lane, so that a slow or lost one holds up no calls for the others. */
 function wayOf(request: FastifyRequest, { leaders, answersUnstored }: Options): Way {
-  if (request.call.isPaid) return PAID;
+  if (request.call.followsModel) return PAID;
   if (leaders === undefined || !writes(request) || answersUnstored(request)) return READS;
   const { id } = request.params as { readonly id?: string };
-  if (id === undefined) return { lane: 'any leader', isHeld: () => leaders.isBusy(null) };
-  const group = groupOf(id);
+  // A call that finds its context later could reach any leader, so such calls spread over the lanes.
+  const group = id === undefined ? Math.floor(Math.random() * GROUP_COUNT) : groupOf(id);
   return { lane: `leader ${leaders.leaderOf(group)}`, isHeld: () => leaders.isBusy(group) };
 }
 

@@ -6,8 +6,8 @@ export interface Leaders {
   /** Name of this node. */
   readonly self: string;
   readonly leaderOf: (group: number) => string | null;
-  /** Whether new writes should wait for the group's leader; without a group, for any leader. */
-  readonly isBusy: (group: number | null) => boolean;
+  /** Whether new writes should wait for the group's leader. */
+  readonly isBusy: (group: number) => boolean;
 }
 
 /** Covers every route with a context id that is registered on `api` afterwards. */

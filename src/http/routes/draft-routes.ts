@@ -48,7 +48,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const addToDraft = operation({
-    call: { name: 'addToDraft', rights: ['append'], audit: 'failures', isPaid: true },
+    call: { name: 'addToDraft', rights: ['append'], audit: 'failures', followsModel: true },
     summary: 'Add chunks to a draft',
     description: 'The same chunks sent again at the same offset change nothing. Another offset answers 409 with the right one, so only one writer can go on.',
     params: DRAFT,
@@ -63,7 +63,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const addToDrafts = operation({
-    call: { name: 'addToDrafts', on: 'prefix', rights: ['append'], isInteractive: true, audit: 'failures', isPaid: true },
+    call: { name: 'addToDrafts', on: 'prefix', rights: ['append'], isInteractive: true, audit: 'failures', followsModel: true },
     summary: 'Add chunks to several drafts',
     description: 'Results are in the order of the adds. An invalid or forbidden add refuses the whole call.',
     body: ADDS_BODY,
@@ -80,7 +80,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const finishDraft = operation({
-    call: { name: 'finishDraft', rights: ['append'], creates: 'this', isPaid: true },
+    call: { name: 'finishDraft', rights: ['append'], creates: 'this', followsModel: true },
     summary: 'Append the final message and end the draft, in one step',
     description: 'Body, header and answer are those of an append.',
     params: DRAFT,
@@ -98,7 +98,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const stopDraft = operation({
-    call: { name: 'stopDraft', rights: ['append'] },
+    call: { name: 'stopDraft', rights: ['append'], followsModel: true },
     summary: 'Ask the writer of a draft to stop',
     description: 'The next answer to the writer has stop: true. The writer then finishes or deletes the draft.',
     params: DRAFT,

@@ -63,7 +63,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const compact = operation({
-    call: { name: 'compact', rights: ['write'], isPaid: true },
+    call: { name: 'compact', rights: ['write'], followsModel: true },
     summary: 'Replace the LLM window',
     description: 'The message log does not change.',
     params: CONTEXT,
@@ -142,7 +142,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
 
   const report = { ...USAGE_BODY, properties: { ...USAGE_BODY.properties, create: CREATE } } as const;
   const reportUsage = operation({
-    call: { name: 'reportUsage', rights: ['append'], creates: 'this', isPaid: true },
+    call: { name: 'reportUsage', rights: ['append'], creates: 'this', followsModel: true },
     summary: 'Report a model call, for the costs and to calibrate token counts',
     params: CONTEXT,
     headers: USER_HEADER,

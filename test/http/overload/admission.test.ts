@@ -47,7 +47,7 @@ test('an overloaded node refuses neither operators nor what a model was paid for
   for (const url of ['/health/ready', '/metrics', '/v1/cluster/jobs']) {
     assert.equal(await refusesSome('GET', url), false, url);
   }
-  for (const path of ['usage', 'compact', 'drafts/d', 'drafts/d/finish']) {
+  for (const path of ['usage', 'compact', 'drafts/d', 'drafts/d/finish', 'drafts/d/stop']) {
     assert.equal(await refusesSome('POST', `/v1/contexts/c/${path}`), false, path);
   }
 });

@@ -113,6 +113,16 @@ test('a call that stays held is refused after five seconds', () => {
   assert.deepEqual(refused, ['batch']);
 });
 
+test('a lane that is shed takes no burst from another', () => {
+  const { send, run, waitsOf } = startNode();
+  for (let ms = 0; ms < 2 * BURST_MS; ms += 100) {
+    send(1, { isHeld: () => true });
+    if (ms === BURST_MS + 1000) send(2000, { lane: 'b', client: 'reader' });
+    run(100);
+  }
+  assert.equal(waitsOf('reader').length, 2000);
+});
+
 test('a waiting call is dropped if its caller has left', () => {
   const { send, run, started } = startNode();
   send(WEIGHT_PER_TURN);

@@ -1,7 +1,7 @@
 /** The event loop of a node in simulated time. Work moves its clock by `spend`. */
-import type { EventLoop } from '../../../src/http/door.ts';
+import type { Scheduler } from '../../../src/http/door.ts';
 
-export class SimulatedLoop implements EventLoop {
+export class SimulatedLoop implements Scheduler {
   #now = 0;
   #immediates: (() => void)[] = [];
   #timers: { readonly at: number; readonly work: () => void }[] = [];
