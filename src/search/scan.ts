@@ -2,7 +2,7 @@
  * The one scan of logs, for `find`, the recent search and recall. It reads the slices of an export,
  * newest first, which every replica serves from hot storage or the archive. Threads search them.
  */
-import type { ClientName } from '../base/fair-queue.ts';
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { toJson, type Freshness, type ReadAnswer } from '../queries/index.ts';
 import { type ContextReads, decodeSlice } from '../reads/index.ts';
 import { SearchThreads, type FoundMessage, type SliceSearch } from '../ranking/index.ts';
@@ -59,6 +59,17 @@ export function freshnessAfter({ version }: LogInfo, freshness: Freshness): Fres
 export class Scanner {
   readonly reads: Pick<ContextReads, 'read'>;
   readonly timeoutMs: number;
+  /**
+   * Entered for each slice, so that a long scan does not delay a short one. A recall reads four
+   * contexts at a time, to overlap the waits for the archive.
+   */
+  readonly #queue = new FairQueue({
+    what: 'searches',
+    running: 8,
+    runningPerClient: 4,
+    waiting: 1024,
+    waitingPerClient: 256,
+  });
   readonly #threads: SearchThreads;
 
   constructor(reads: ContextReads, timeoutMs: number, threads = new SearchThreads(timeoutMs)) {
@@ -103,7 +114,7 @@ export class Scanner {
 
   /**
    * The next slice: one message a line, oldest first. It is empty if the step has only found the
-   * right span. Throws what reads throw.
+   * right span. Throws what reads throw, and ApiError overloaded.
    */
   async step(scan: LogScan): Promise<Uint8Array> {
     const { id, freshness, client, toSeq, isCached = false } = scan;
@@ -116,8 +127,9 @@ export class Scanner {
       isCached,
       withBranches: true,
     };
-    const { body } = await this.reads.read(id, { verb: 'slice', query }, freshness, client);
-    const { lines, nextSeq } = decodeSlice(body);
+    const leave = await this.#queue.enterWithin(this.timeoutMs, client);
+    const read = this.reads.read(id, { verb: 'slice', query }, freshness, client);
+    const { lines, nextSeq } = decodeSlice((await read.finally(leave)).body);
     if (nextSeq !== null) {
       // Slices ascend, so a full one lacks the newest messages of its range.
       scan.span = Math.min(nextSeq - fromSeq, Math.ceil((toSeq - fromSeq) / 2));
