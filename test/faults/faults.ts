@@ -286,7 +286,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     from: 'this.#tokens--;',
     to: '',
     file: 'test/http/overload/peak.test.ts',
-    test: 'a peak is served in short turns and with few retries, and ends with its load',
+    test: 'a stalled leader gets few retries, and its recovery ends the outage',
   },
   'keep-public-key': {
     source: 'src/transport/channel.ts',

@@ -17,6 +17,7 @@ const REFUSAL = { error: 'overloaded', message: 'Later.', outcome: 'not_applied'
 const HELLO = { role: 'user', content: 'Hello' } as const;
 
 class SimulatedNode {
+  leaderStallsUntil = 0;
   readonly loop = new SimulatedLoop();
   readonly #door = new Door(this.loop);
   readonly #slices = new TimeSlices({
@@ -32,7 +33,7 @@ class SimulatedNode {
         client,
         weight: 1,
         mayBeRefused: true,
-        isHeld: () => false,
+        isHeld: () => this.loop.now() < this.leaderStallsUntil,
         hasLeft: () => signal?.aborted === true,
         start: () => {
           this.loop.spend(CALL_MS);
@@ -54,9 +55,8 @@ class SimulatedNode {
 }
 
 /** Twice the capacity and then half of it, from one key. Every second call uses the client. */
-async function playPeak(t: TestContext) {
+async function playPeak(t: TestContext, node = new SimulatedNode()) {
   const dice = new Dice(1);
-  const node = new SimulatedNode();
   const { loop } = node;
   t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
   t.mock.method(Math, 'random', () => 0.5);
@@ -117,4 +117,12 @@ test('a peak is served in short turns and with few retries, and ends with its lo
   assert.ok(after >= 0.98, found);
   assert.ok(sentInPeak.retries <= 0.2 * sentInPeak.requests, found);
   assert.equal(scanEnds.filter((at) => at < AT_MS.end).length, 2, found);
+});
+
+test('a stalled leader gets few retries, and its recovery ends the outage', async (t) => {
+  const node = new SimulatedNode();
+  node.leaderStallsUntil = AT_MS.end;
+  const { timely, sentInPeak } = await playPeak(t, node);
+  assert.ok(sentInPeak.retries <= 0.2 * sentInPeak.requests, JSON.stringify(sentInPeak));
+  assert.ok(2 * timely(AT_MS.calm, AT_MS.over) >= 0.98);
 });
