@@ -5,13 +5,22 @@ import pickle
 import subprocess
 import tempfile
 import threading
+import time
 import unittest
 import uuid
 from datetime import UTC, date, datetime
+from unittest import mock
+
+import httpx
 
 import run
 from fastpaca import AsyncClient, Client, FastpacaError
+from fastpaca._limits import Limits, Places
+from fastpaca._net import AsyncioNet
+from fastpaca._patience import Patience
 from proxy import Proxy
+from test_load import simulate
+from test_vectors import answer_of
 
 
 def new_id() -> str:
@@ -256,3 +265,106 @@ class ConnectionsTest(unittest.TestCase):
                 self.assertIn("certificate", str(raised.exception))
             finally:
                 server.kill()
+
+
+class LimitsTest(unittest.TestCase):
+    """Single rules of the limits, with one place and in simulated time."""
+
+    def setUp(self) -> None:
+        self.enterContext(mock.patch("fastpaca._limits.PLACES", 1))
+
+    def burst(self, calls, latency, name=lambda: "ok", **options):
+        """The codes of the calls that failed."""
+
+        async def answer(request):
+            self.sent_at.append(time.monotonic())
+            self.has_age.append("fastpaca-retry-age" in request.headers)
+            await asyncio.sleep(latency)
+            return answer_of(name())
+
+        self.sent_at, self.has_age = [], []
+        return [error.code for error in self.errors_of(calls, answer, **options)]
+
+    def errors_of(self, calls, answer, **options):
+        async def play():
+            appends = [chat.append({"role": "user", "content": "Hi"}) for _ in range(calls)]
+            return await asyncio.gather(*appends, return_exceptions=True)
+
+        http = httpx.AsyncClient(transport=httpx.MockTransport(answer))
+        chat = AsyncClient("http://127.0.0.1", http_client=http, **options).context("c")
+        return [result for result in simulate(play()) if isinstance(result, Exception)]
+
+    def test_a_served_refusal_returns_its_token(self) -> None:
+        codes = self.burst(120, 0, lambda: "overloaded" if time.monotonic() < 0.5 else "conflict")
+        self.assertEqual(set(codes), {"conflict"})
+
+    def test_an_unsent_call_waits_while_others_are_served(self) -> None:
+        self.assertEqual(self.burst(50, 0.9, timeout=2), [])
+
+    def test_an_unsent_call_fails_after_30_s_without_service(self) -> None:
+        codes = self.burst(40, 0.9, lambda: "no leader", timeout=2, retries=0)
+        self.assertEqual(codes.count("overloaded"), 6)
+
+    def test_lapsed_leases_have_a_ceiling(self) -> None:
+        with mock.patch("fastpaca._limits.OPEN_MAX", 3, create=True):
+            self.assertEqual(self.burst(6, 10, timeout=20), [])
+        self.assertEqual(sum(at < 10 for at in self.sent_at), 3)
+
+    def test_a_queued_write_tells_its_age_from_1_s_on(self) -> None:
+        self.burst(3, 0.6)
+        self.assertEqual(self.has_age, [False, False, True])
+
+    def test_a_watched_write_is_unknown_only_once_it_was_sent(self) -> None:
+        async def answer(request):
+            if not events:
+                return answer_of("refused")
+            while events:
+                await request.extensions.get("trace", mock.AsyncMock())(events.pop(0), {})
+            await asyncio.sleep(99)
+
+        self.enterContext(mock.patch("fastpaca._patience.FIXED_SILENCES_MAX", 0))
+        events = ["connection.connect_tcp.started"]
+        self.assertEqual(self.errors_of(1, answer, retries=1)[0].outcome, "not_applied")
+        events = ["connection.connect_tcp.started", "http11.send_request_headers.started"]
+        self.assertEqual(self.errors_of(1, answer, retries=1)[0].outcome, "unknown")
+
+    def test_a_cancelled_waiter_returns_its_permit(self) -> None:
+        async def play():
+            places = Places("fifo")
+            place = places.queue.try_take()
+            waiter = asyncio.create_task(places.queue.wait(AsyncioNet(), 30))
+            await asyncio.sleep(0)
+            places.release(place, True)
+            waiter.cancel()
+            await asyncio.wait([waiter])
+            self.assertIsNotNone(places.queue.try_take())
+
+        simulate(play())
+
+    def test_a_stopped_waiter_hangs_no_other(self) -> None:
+        async def play():
+            queue = Places("fifo").queue
+            queue.try_take()
+            stopped = queue.wait(AsyncioNet(), 30)
+            stopped.send(None)
+            self.assertIsNotNone(await queue.wait(AsyncioNet(), 30))
+            stopped.close()
+
+        simulate(play())
+
+    def test_a_compaction_is_urgent_and_has_a_budget(self) -> None:
+        limits = Limits()
+        urgent = limits.lane_of("/v1/drafts")
+        self.assertIs(limits.lane_of("/v1/contexts/c/compact"), urgent)
+        self.assertIsNotNone(urgent.budget)
+
+    def test_patience_forgets_its_maximum_under_load(self) -> None:
+        async def play():
+            patience = Patience()
+            patience.answered("write", 5, was_hasty=True)
+            for _ in range(30):
+                await asyncio.sleep(0.5)
+                patience.answered("write", 0.4, was_hasty=True)
+            self.assertTrue(patience.try_give_up("write", 2))
+
+        simulate(play())

@@ -118,7 +118,7 @@ class LoadTest(unittest.TestCase):
             "urgent": urgent,
         }
 
-    def test_a_queued_write_tells_its_age_and_a_cancelled_one_is_never_sent(self) -> None:
+    def test_a_cancelled_write_is_never_sent(self) -> None:
         async def play():
             calls = [asyncio.create_task(cluster.chat.append(HI)) for _ in range(66)]
             await asyncio.sleep(0.1)
@@ -127,11 +127,11 @@ class LoadTest(unittest.TestCase):
 
         cluster = Cluster(STEADY)
         simulate(play())
-        self.assertEqual(cluster.ages[63:], [None, "200"])
+        self.assertEqual(len(cluster.ages), 65)
 
     def test_threads_share_64_places(self) -> None:
         def answer(request):
-            if "fastpaca-retry-age" not in request.headers:
+            if not is_full.is_set():
                 direct.append(request)
                 everyone.wait(60)
             return answer_of("ok")
@@ -143,7 +143,8 @@ class LoadTest(unittest.TestCase):
             return real_wait(wakeup, seconds)
 
         direct, queued = [], set()
-        everyone = threading.Barrier(100)
+        is_full = threading.Event()
+        everyone = threading.Barrier(100, is_full.set)
         real_wait = ThreadWakeup.wait
         chat = scripted(answer, "http://127.0.0.1").context("c")
         self.enterContext(mock.patch("time.monotonic", lambda: 0))

@@ -3,8 +3,12 @@ import { FastpacaError } from './errors.ts';
 import type { Lane, Place } from './limits.ts';
 import type { WaitQueue } from './wait-queue.ts';
 
+/** A short timeout is meant for one attempt, and must not fail a burst. */
+const QUEUE_TIMEOUT_MS_MIN = 30_000;
+/** After a shorter wait, clock skew could date a write before an erasure that it followed. */
+const LONG_WAIT_MS = 1000;
+
 export class Admission {
-  hasWaited = false;
   readonly #lane: Lane;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
@@ -14,8 +18,12 @@ export class Admission {
 
   constructor(lane: Lane, timeoutMs: number, signal: AbortSignal | undefined) {
     this.#lane = lane;
-    this.#timeoutMs = timeoutMs;
+    this.#timeoutMs = Math.max(timeoutMs, QUEUE_TIMEOUT_MS_MIN);
     this.#signal = signal;
+  }
+
+  get hasWaitedLong(): boolean {
+    return this.#waitedMs >= LONG_WAIT_MS;
   }
 
   /** `failure`: that of the previous attempt. Returns the call's error if its time is up. */
@@ -32,6 +40,7 @@ export class Admission {
     return failure ?? new FastpacaError(message, { code: 'overloaded', status: 429 });
   }
 
+  /** Every answer that is not transient is a success, also a 404 or 409. */
   leave(hasSucceeded: boolean): void {
     if (this.#place !== null) this.#lane.places?.release(this.#place, hasSucceeded);
     if (hasSucceeded) this.#lane.budget?.succeeded(this.#hasToken);
@@ -43,7 +52,6 @@ export class Admission {
     const since = performance.now();
     const leftMs = Math.max(0, Math.ceil(this.#timeoutMs - this.#waitedMs));
     const permit = await queue.wait(leftMs, this.#signal);
-    this.hasWaited = true;
     this.#waitedMs += performance.now() - since;
     if (permit === null) this.#signal?.throwIfAborted();
     return permit;

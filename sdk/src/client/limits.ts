@@ -9,8 +9,8 @@ const OVERTAKEN_LEASE_MS = 250;
 const TOKENS_MAX = 32;
 const TOKENS_PER_SECOND = 2;
 const TOKENS_PER_SUCCESS = 0.2;
-/** Drafts and usage belong to model calls that are paid for. The cluster's routes are an operator's. */
-const URGENT = /^\/(contexts\/[^/]+\/(drafts|usage)|drafts|cluster)(\/|$)/;
+/** Drafts, usage and compactions belong to paid model calls. The cluster's routes are an operator's. */
+const URGENT = /^\/(contexts\/[^/]+\/(drafts|usage|compact)|drafts|cluster)(\/|$)/;
 
 export interface Place {
   readonly number: number;
@@ -51,9 +51,13 @@ class Places {
 
 /** Token bucket for retries after `overloaded`. */
 class RetryBudget {
-  readonly queue = new WaitQueue(() => this.#take(), 'adaptive');
+  readonly queue: WaitQueue<true>;
   #tokens = TOKENS_MAX;
   #refilledAt = 0;
+
+  constructor(order: Order) {
+    this.queue = new WaitQueue(() => this.#take(), order);
+  }
 
   /** A retry that succeeds returns its token, so a backlog drains as soon as the nodes recover. */
   succeeded(hadToken: boolean): void {
@@ -84,8 +88,8 @@ export interface Lane {
 export const UNLIMITED: Lane = {};
 
 export class Limits {
-  readonly #ordinary = { places: new Places('adaptive'), budget: new RetryBudget() };
-  readonly #urgent = { places: new Places('fifo') };
+  readonly #ordinary = { places: new Places('adaptive'), budget: new RetryBudget('adaptive') };
+  readonly #urgent = { places: new Places('fifo'), budget: new RetryBudget('fifo') };
   /** Vercel's and Cloudflare's runtimes forbid one request to wake another. */
   readonly #isEdge = 'EdgeRuntime' in globalThis || 'WebSocketPair' in globalThis;
 

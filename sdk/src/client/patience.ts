@@ -47,9 +47,10 @@ export class Patience {
   answered(kind: Kind, ms: number, wasHasty: boolean): void {
     const now = performance.now();
     this.#silences[kind] = 0;
-    if (2 * ms > PATIENCE_MS) {
-      this.#busyMs = Math.max(2 * ms, now < this.#busyUntil ? this.#busyMs : 0);
-      this.#busyUntil = Math.max(this.#busyUntil, now + 2 * ms);
+    const isMaximum = 2 * ms >= this.#busyMs || now >= this.#busyUntil;
+    if (2 * ms > PATIENCE_MS && isMaximum) {
+      this.#busyMs = 2 * ms;
+      this.#busyUntil = now + 2 * ms;
     }
     // Repeating did not help this call, so the network or the call itself is slow.
     if (!wasHasty && ms > this.#leastMs) this.#leastMs = 2 * ms;

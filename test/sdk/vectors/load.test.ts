@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { Patience } from '../../../sdk/src/client/patience.ts';
 import { createClient, type Context, type FastpacaError } from '../../../sdk/src/index.ts';
 import vectors from './vectors.json' with { type: 'json' };
 
@@ -12,6 +13,7 @@ interface Load {
   readonly refuses_until?: number | undefined;
   readonly lost?: string | undefined;
   readonly lost_every?: number | undefined;
+  readonly answer?: 'conflict';
   readonly timeout?: number | undefined;
 }
 
@@ -46,7 +48,7 @@ async function simulate(t: TestContext, load: Load) {
       void sleep(freeAt - now() + latency).then(resolve);
     }).finally(() => open--);
     const isRefused = now() < (load.refuses_until ?? 0);
-    const { body, ...head } = vectors.answers[isRefused ? 'overloaded' : 'ok'];
+    const { body, ...head } = vectors.answers[isRefused ? 'overloaded' : (load.answer ?? 'ok')];
     return Response.json(body, head);
   };
   const baseUrl = [...load.nodes].map((node) => `http://127.0.0.1/${node}`);
@@ -108,11 +110,49 @@ for (const load of vectors.loads) {
 
 const STEADY = { nodes: 'a', latencies: [0.2] };
 
-test('a queued write tells its age, and tenants share the queue', async (t) => {
+test('a queued write tells its age from 1 s on, and tenants share the queue', async (t) => {
   const { client, ages } = await simulate(t, STEADY);
-  const calls = times(65, (i) => append(client.forTenant(`t${i}`).context('c')));
+  const calls = times(321, (i) => append(client.forTenant(`t${i}`).context('c')));
   await play(t, calls);
-  assert.deepEqual(ages.slice(63), [null, '200']);
+  assert.deepEqual(ages.slice(319), [null, '1000']);
+});
+
+test('a served refusal returns its token', async (t) => {
+  const { chat } = await simulate(t, { ...STEADY, refuses_until: 1, answer: 'conflict' });
+  const calls = times(200, () => assert.rejects(append(chat), { code: 'conflict' }));
+  await play(t, calls);
+});
+
+test('a queued call fails after 30 s', async (t) => {
+  const { chat } = await simulate(t, { nodes: 'a', latencies: [1], timeout: 2 });
+  const calls = times(2100, () => append(chat));
+  await play(t, assert.rejects(calls, { code: 'overloaded', outcome: 'not_applied' }));
+  assert.equal(Math.round(now()), 30);
+});
+
+test('a compaction passes the queue', async (t) => {
+  const { chat, seen } = await simulate(t, STEADY);
+  const calls = times(100, () => append(chat));
+  await play(t, calls, chat.compact([]));
+  assert.equal(seen.open, 65);
+});
+
+test('urgent retries have a budget', async (t) => {
+  const { chat, seen } = await simulate(t, { ...STEADY, refuses_until: 5 });
+  const calls = times(100, () => chat.usage({ usage: {} }));
+  await play(t, calls);
+  assert.ok(seen.requests <= 250, String(seen.requests));
+});
+
+test('patience forgets its maximum under load', async (t) => {
+  await simulate(t, STEADY);
+  const patience = new Patience();
+  patience.answered('write', 5000, true);
+  for (let i = 0; i < 30; i++) {
+    t.mock.timers.tick(500);
+    patience.answered('write', 400, true);
+  }
+  assert.ok(patience.tryGiveUp('write', 2000));
 });
 
 test('a queued call obeys its signal, and is never sent', async (t) => {

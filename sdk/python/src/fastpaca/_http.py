@@ -8,7 +8,7 @@ import os
 import socket
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import Any
+from typing import Any, Literal
 
 import httpx
 
@@ -36,19 +36,45 @@ async def exchange(net: Net, pool: Pool, http: Http, request: httpx.Request) -> 
     return Answer(net, pool, http, response)
 
 
-async def watch(exchanging: Coroutine[Any, Any, Answer], gives_up: Callable[[float], bool]) -> Answer:
+class Trace:
+    """Follows the events of httpcore. Without any, a request may have been sent."""
+
+    def __init__(self) -> None:
+        self._phase: Literal["unknown", "connecting", "sent", "abandoned"] = "unknown"
+
+    async def record(self, event: str, _info: object) -> None:
+        if event.endswith(".connect_tcp.started") and self._phase == "unknown":
+            self._phase = "connecting"
+        elif event.endswith(".send_request_headers.started"):
+            # A cancellation can be lost just as the connection is made.
+            if self._phase == "abandoned":
+                raise httpx.ConnectTimeout("timed out")
+            self._phase = "sent"
+
+    def give_up(self) -> httpx.TimeoutException:
+        if self._phase != "connecting":
+            return httpx.ReadTimeout("timed out")
+        self._phase = "abandoned"
+        return httpx.ConnectTimeout("timed out")
+
+
+async def watch(
+    request: httpx.Request, exchanging: Coroutine[Any, Any, Answer], gives_up: Callable[[float], bool]
+) -> Answer:
     """Cancels an asynchronous exchange once ``gives_up`` says so. It gets the seconds without an answer."""
 
     def discard(task: asyncio.Task[Answer]) -> None:
         if not task.cancelled() and task.exception() is None:
             task.result().abort()
 
+    trace = Trace()
+    request.extensions["trace"] = trace.record
     sent_at = time.monotonic()
     task = asyncio.create_task(exchanging)
     try:
         while not task.done():
             if gives_up(time.monotonic() - sent_at):
-                raise httpx.ReadTimeout("timed out")
+                raise trace.give_up()
             await asyncio.wait([task], timeout=SILENCE_CHECK)
     except BaseException:
         task.cancel()

@@ -1,6 +1,7 @@
 """Limits on the load that a client causes: places for requests in flight, and a retry budget.
 
-The rules are those of sdk/src/client/limits.ts and admission.ts.
+The rules are those of sdk/src/client/limits.ts and admission.ts. In addition, open requests have a ceiling, and a
+call that was never sent waits for as long as others succeed.
 """
 
 from __future__ import annotations
@@ -14,6 +15,14 @@ from ._net import Net
 from ._wait_queue import Order, Permit, WaitQueue
 
 PLACES = 64
+OPEN_MAX = 256
+"""Bounds the sockets of a lane: it includes requests without a lease."""
+UNLEASED = 0
+"""The place of a request that has bypassed the queue."""
+QUEUE_TIMEOUT_MIN = 30
+"""A short timeout is meant for one attempt, and must not fail a burst."""
+LONG_WAIT = 1.0
+"""After a shorter wait, clock skew could date a write before an erasure that it followed."""
 LEASE = 1.0
 """A request that waits for a model, a leader or a lost machine must not keep the others out."""
 OVERTAKEN_LEASE = 0.25
@@ -21,27 +30,39 @@ OVERTAKEN_LEASE = 0.25
 TOKENS_MAX = 32.0
 TOKENS_PER_SECOND = 2
 TOKENS_PER_SUCCESS = 0.2
-URGENT = re.compile(r"/v1/(contexts/[^/]+/(drafts|usage)|drafts|cluster)([/?]|$)")
-"""Drafts and usage belong to model calls that are paid for. The cluster's routes are an operator's."""
+URGENT = re.compile(r"/v1/(contexts/[^/]+/(drafts|usage|compact)|drafts|cluster)([/?]|$)")
+"""Drafts, usage and compactions belong to paid model calls. The cluster's routes are an operator's."""
 
 
 class Places:
     """Semaphore with leases. Places are numbered in the order in which they were taken."""
 
     def __init__(self, order: Order) -> None:
-        self.queue: WaitQueue[int] = WaitQueue(self._take, order)
+        self.queue: WaitQueue[int] = WaitQueue(self._take, lambda place: self.release(place, False), order)
         self._taken_at: dict[int, float] = {}
+        self._open = 0
         self._count = 0
         self._newest_success = 0
+
+    def try_bypass(self) -> int | None:
+        with self.queue.lock:
+            if self._open >= OPEN_MAX:
+                return None
+            self._open += 1
+            return UNLEASED
 
     def release(self, place: int, has_succeeded: bool) -> None:
         with self.queue.lock:
             if has_succeeded:
                 self._newest_success = max(self._newest_success, place)
+                self.queue.progress_at = time.monotonic()
+            self._open -= 1
             self._taken_at.pop(place, None)
             self.queue.serve()
 
     def _take(self) -> int | None:
+        if self._open >= OPEN_MAX:
+            return None
         now = time.monotonic()
         if len(self._taken_at) >= PLACES:
             oldest = next(iter(self._taken_at))
@@ -49,6 +70,7 @@ class Places:
             if now - self._taken_at[oldest] < lease:
                 return None
             del self._taken_at[oldest]
+        self._open += 1
         self._count += 1
         self._taken_at[self._count] = now
         return self._count
@@ -57,8 +79,8 @@ class Places:
 class RetryBudget:
     """Token bucket for retries after ``overloaded``."""
 
-    def __init__(self) -> None:
-        self.queue: WaitQueue[bool] = WaitQueue(self._take, "adaptive")
+    def __init__(self, order: Order) -> None:
+        self.queue: WaitQueue[bool] = WaitQueue(self._take, lambda _: self._add(1), order)
         self._tokens = TOKENS_MAX
         self._refilled_at = 0.0
 
@@ -93,26 +115,28 @@ UNLIMITED = Lane()
 
 class Limits:
     def __init__(self) -> None:
-        self._ordinary = Lane(Places("adaptive"), RetryBudget())
-        self._urgent = Lane(Places("fifo"))
+        self._ordinary = Lane(Places("adaptive"), RetryBudget("adaptive"))
+        self._urgent = Lane(Places("fifo"), RetryBudget("fifo"))
 
     def lane_of(self, target: str) -> Lane:
         return self._urgent if URGENT.match(target) else self._ordinary
 
 
 class Admission:
-    """Takes the attempts of one call through the limits. All its waits share one timeout."""
+    """Takes the attempts of one call through the limits. The waits of its retries share one timeout."""
 
-    def __init__(self, net: Net, lane: Lane, timeout: float) -> None:
-        self.has_waited = False
+    def __init__(self, net: Net, lane: Lane, timeout: float, *, is_patient: bool) -> None:
+        """Without ``is_patient``, no wait outlasts ``timeout``."""
+        self.has_waited_long = False
+        self._is_patient = is_patient
         self._net = net
         self._lane = lane
-        self._timeout = timeout
+        self._timeout = max(timeout, QUEUE_TIMEOUT_MIN) if is_patient else timeout
         self._waited = 0.0
         self._place: int | None = None
         self._has_token = False
 
-    async def enter(self, failure: FastpacaError | None) -> FastpacaError | None:
+    async def enter(self, failure: FastpacaError | None, *, was_silent: bool = False) -> FastpacaError | None:
         """``failure``: that of the previous attempt. Returns the call's error if its time is up."""
         places, budget = self._lane
         if budget and failure and failure.code == "overloaded":
@@ -121,7 +145,10 @@ class Admission:
                 return failure
         if places is None:
             return None
-        self._place = places.queue.try_take() or await self._wait(places.queue)
+        # A call that leaves a dead connection has had its turn.
+        self._place = places.try_bypass() if was_silent else None
+        if self._place is None:
+            self._place = places.queue.try_take() or await self._wait(places.queue, is_first=failure is None)
         if self._place is not None:
             return None
         return failure or FastpacaError(
@@ -132,6 +159,7 @@ class Admission:
         )
 
     def leave(self, has_succeeded: bool) -> None:
+        """Every answer that is not transient is a success, also a 404 or 409."""
         places, budget = self._lane
         if places and self._place is not None:
             places.release(self._place, has_succeeded)
@@ -140,9 +168,12 @@ class Admission:
         self._place = None
         self._has_token = False
 
-    async def _wait(self, queue: WaitQueue[Permit]) -> Permit | None:
+    async def _wait(self, queue: WaitQueue[Permit], *, is_first: bool = False) -> Permit | None:
         since = time.monotonic()
-        permit = await queue.wait(self._net, self._timeout - self._waited)
-        self.has_waited = True
-        self._waited += time.monotonic() - since
+        is_patient = is_first and self._is_patient
+        permit = await queue.wait(self._net, self._timeout - self._waited, is_patient=is_patient)
+        waited = time.monotonic() - since
+        self.has_waited_long = waited >= LONG_WAIT
+        if not is_patient:
+            self._waited += waited
         return permit

@@ -61,9 +61,10 @@ class Patience:
         """``was_hasty``: the attempt could have been given up."""
         now = time.monotonic()
         self._silences[kind] = 0
-        if 2 * seconds > PATIENCE:
-            self._busy = max(2 * seconds, self._busy if now < self._busy_until else 0)
-            self._busy_until = max(self._busy_until, now + 2 * seconds)
+        is_maximum = 2 * seconds >= self._busy or now >= self._busy_until
+        if 2 * seconds > PATIENCE and is_maximum:
+            self._busy = 2 * seconds
+            self._busy_until = now + 2 * seconds
         if not was_hasty and seconds > self.least:
             # Repeating did not help this call, so the network or the call itself is slow.
             self.least = 2 * seconds

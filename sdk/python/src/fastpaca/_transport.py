@@ -98,6 +98,7 @@ class AttemptFailed(Exception):
 
 class Transport:
     _borrows_pools = False
+    _queues_patiently = True
     _user: str | None = None
     _is_user_optional = False
     """A write that is forbidden under the user's name is sent without it: a JWT already identifies its user."""
@@ -151,7 +152,7 @@ class Transport:
     def without_retries(self, timeout: float) -> Transport:
         """The same nodes, key and pools. Each node is asked once, for at most ``timeout`` seconds."""
         timeout = min(timeout, self._timeout)
-        return self._copy(_timeout=timeout, _queue_timeout=timeout, _retries=0)
+        return self._copy(_timeout=timeout, _queue_timeout=timeout, _queues_patiently=False, _retries=0)
 
     def impatient(self) -> Transport:
         """For calls that readers of a draft wait for: a node that hangs is left soon."""
@@ -269,7 +270,7 @@ class Transport:
     def _admission(self, request: Request) -> Admission:
         limits = self._pools.current(self.net.is_async).limits
         lane = UNLIMITED if request.is_stream else limits.lane_of(request.target)
-        return Admission(self.net, lane, self._queue_timeout)
+        return Admission(self.net, lane, self._queue_timeout, is_patient=self._queues_patiently)
 
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
         started_at = self._first_sent_at or time.monotonic()
@@ -289,10 +290,9 @@ class Transport:
             url = urls[index]
             if (wait := ready_at.get(url, 0) - time.monotonic()) > 0:
                 await self.net.sleep(wait)
-            # A call that leaves a dead connection has had its turn.
-            if error and not was_silent and (expired := await admission.enter(error)):
+            if error and (expired := await admission.enter(error, was_silent=was_silent)):
                 raise _with_unknown_outcome(expired) if is_unknown else expired
-            if request.kind == "write" and (attempt > 0 or self._first_sent_at or admission.has_waited):
+            if request.kind == "write" and (attempt > 0 or self._first_sent_at or admission.has_waited_long):
                 # A write must not outlive an erasure that came after the call began.
                 age = int((time.monotonic() - started_at) * 1000)
                 request = replace(request, headers={**request.headers, "fastpaca-retry-age": str(age)})
@@ -334,6 +334,9 @@ class Transport:
             result = await self.net.within(self._timeout, asking)
             has_succeeded = True
             return result
+        except AttemptFailed as failure:
+            has_succeeded = failure.error.status not in TRANSIENT
+            raise
         except NETWORK_ERRORS as cause:
             reason = str(cause) or type(cause).__name__
             url = self.urls[index]
@@ -351,7 +354,7 @@ class Transport:
         timeouts["connect"] = limit
         # Watching costs a task, so it begins only when the nodes seem slow.
         if pool.owner.loop and limit > patience.least:
-            return await watch(exchange(self.net, pool, http, sent), partial(patience.try_give_up, kind))
+            return await watch(sent, exchange(self.net, pool, http, sent), partial(patience.try_give_up, kind))
         timeouts["read"] = limit
         try:
             answer = await exchange(self.net, pool, http, sent)

@@ -1,4 +1,4 @@
-"""Queue of threads and tasks that wait for a permit. Their timeouts bound its length.
+"""Queue of threads and tasks that wait for a permit.
 
 The rules are those of sdk/src/client/wait-queue.ts.
 """
@@ -20,6 +20,8 @@ Order = Literal["fifo", "adaptive"]
 
 POLL = 0.05
 """Permits also appear as time passes. The oldest waiter polls for all."""
+BACKUP_POLL = 1.0
+"""For the other waiters, as the loop of the oldest may have stopped."""
 STANDING = 1.0
 """The queue stands once its oldest call has waited this long."""
 OLDEST_EVERY = 8
@@ -34,10 +36,13 @@ class Waiter(Generic[Permit]):
 
 
 class WaitQueue(Generic[Permit]):
-    def __init__(self, take: Callable[[], Permit | None], order: Order) -> None:
+    def __init__(self, take: Callable[[], Permit | None], give_back: Callable[[Permit], None], order: Order) -> None:
         self.lock = threading.RLock()
         """Also guards the state behind ``take``. Reentrant, as a signal handler may make a call."""
+        self.progress_at = 0.0
+        """When the holder of a permit last succeeded."""
         self._take = take
+        self._give_back = give_back
         self._order = order
         self._waiters: OrderedDict[Waiter[Permit], None] = OrderedDict()
         self._served = 0
@@ -48,8 +53,8 @@ class WaitQueue(Generic[Permit]):
             self.serve()
             return None if self._waiters else self._take()
 
-    async def wait(self, net: Net, timeout: float) -> Permit | None:
-        """None after the timeout. Time replaces a permit that is lost to a cancellation."""
+    async def wait(self, net: Net, timeout: float, *, is_patient: bool = False) -> Permit | None:
+        """None after the timeout. ``is_patient``: progress restarts the timeout."""
         waiter: Waiter[Permit] = Waiter(time.monotonic(), net.wakeup())
         try:
             with self.lock:
@@ -57,14 +62,19 @@ class WaitQueue(Generic[Permit]):
             while True:
                 with self.lock:
                     self.serve()
-                    left = waiter.since + timeout - time.monotonic()
+                    since = max(waiter.since, self.progress_at) if is_patient else waiter.since
+                    left = since + timeout - time.monotonic()
                     if waiter.permit is not None or left <= 0:
+                        self._remove(waiter)
                         return waiter.permit
                     is_oldest = waiter is self._oldest()
-                await waiter.wakeup.wait(min(POLL, left) if is_oldest else left)
-        finally:
+                await waiter.wakeup.wait(min(left, POLL if is_oldest else BACKUP_POLL))
+        except BaseException:
             with self.lock:
                 self._remove(waiter)
+                if waiter.permit is not None:
+                    self._give_back(waiter.permit)
+            raise
 
     def serve(self) -> None:
         """Hands the available permits to waiting calls. The caller holds the lock."""
