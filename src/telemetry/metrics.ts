@@ -73,7 +73,7 @@ export function createMetrics(listedApps = (): readonly string[] => []) {
     fsyncDuration: latency('fastpaca_fsync_duration_ms', 'Time to write and sync one storage batch.'),
     commitDuration: latency('fastpaca_commit_duration_ms', 'Time from a proposal until its leader has committed and applied it.'),
     door: {
-      waited: latency('fastpaca_queue_wait_ms', 'Time until a call began, if it had to wait for its turn.'),
+      waited: new Histogram({ name: 'fastpaca_queue_wait_ms', help: 'Time until a call began, if it had to wait for its turn.', buckets: [10, 100, 500, 2000], registers }),
       refused: new Counter({ name: 'fastpaca_queue_refused_total', help: 'Calls refused because the node was overloaded.', registers }),
     },
     /** Called once per request. */

@@ -64,13 +64,15 @@ async function playPeak(t: TestContext, node = new SimulatedNode()) {
   performance.now = Date.now;
   t.after(() => Reflect.deleteProperty(performance, 'now'));
 
+  const keys = new Set<string | null>();
   const sent = { requests: 0, retries: 0 };
   const fetch: typeof globalThis.fetch = (_url, init) => {
+    keys.add(new Headers(init?.headers).get('idempotency-key'));
     sent.requests++;
+    sent.retries = sent.requests - keys.size;
     return node.call('busy', init?.signal);
   };
-  const onRetry = () => void sent.retries++;
-  const chat = createClient({ baseUrl: 'http://127.0.0.1', fetch, onRetry }).context('c');
+  const chat = createClient({ baseUrl: 'http://127.0.0.1', fetch }).context('c');
   const calls: { dueAt: number; isTimely: boolean }[] = [];
   async function send(dueAt: number): Promise<void> {
     const call = { dueAt, isTimely: false };
