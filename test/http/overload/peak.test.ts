@@ -54,8 +54,8 @@ class SimulatedNode {
   }
 }
 
-/** Twice the capacity and then half of it, from one key. Every second call uses the client. */
-async function playPeak(t: TestContext, node = new SimulatedNode()) {
+/** Twice the capacity and then half of it, from one key. A share of the calls uses the client. */
+async function playPeak(t: TestContext, { node = new SimulatedNode(), clientShare = 0.5 } = {}) {
   const dice = new Dice(1);
   const { loop } = node;
   t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
@@ -77,7 +77,7 @@ async function playPeak(t: TestContext, node = new SimulatedNode()) {
   async function send(dueAt: number): Promise<void> {
     const call = { dueAt, isTimely: false };
     calls.push(call);
-    const isOk = dice.chance(0.5)
+    const isOk = dice.chance(clientShare)
       ? await chat.append(HELLO).then(Boolean, () => false)
       : (await node.call('busy')).ok;
     call.isTimely = isOk && loop.now() - dueAt <= TIMELY_MS;
@@ -124,7 +124,8 @@ test('a peak is served in short turns and with few retries, and ends with its lo
 test('a stalled leader gets few retries, and its recovery ends the outage', async (t) => {
   const node = new SimulatedNode();
   node.leaderStallsUntil = AT_MS.end;
-  const { timely, sentInPeak } = await playPeak(t, node);
+  // So few that the client has places for all, and only its budget limits the retries.
+  const { timely, sentInPeak } = await playPeak(t, { node, clientShare: 0.1 });
   assert.ok(sentInPeak.retries <= 0.2 * sentInPeak.requests, JSON.stringify(sentInPeak));
   assert.ok(2 * timely(AT_MS.calm, AT_MS.over) >= 0.98);
 });
