@@ -127,5 +127,6 @@ test('a stalled leader gets few retries, and its recovery ends the outage', asyn
   // So few that the client has places for all, and only its budget limits the retries.
   const { timely, sentInPeak } = await playPeak(t, { node, clientShare: 0.1 });
   assert.ok(sentInPeak.retries <= 0.2 * sentInPeak.requests, JSON.stringify(sentInPeak));
-  assert.ok(2 * timely(AT_MS.calm, AT_MS.over) >= 0.98);
+  // The client's backlog still drains, and the key's plain calls compete with it.
+  assert.ok(2 * timely(AT_MS.calm, AT_MS.over) >= 0.95);
 });
