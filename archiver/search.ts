@@ -273,7 +273,6 @@ export interface SearchQuery {
 }
 
 export interface SearchOptions extends Pick<ArchiveOptions, 'log' | 'random'> {
-  /** Runs a few statements at once, so that searches leave connections to other reads. */
   readonly pool: Queryable;
   readonly indexer: Queryable;
   /** False while the archive lacks an acknowledged write. Throws ArchiveSetupError if it is not the cluster's. */
@@ -289,6 +288,8 @@ export class ArchiveSearch {
   private indexing: Promise<void> | null = null;
   /** Consecutive failures of the indexing, and the last reason. */
   private failures = { count: 0, reason: '' };
+  /** The running step may have begun before the last flush. */
+  private hasNewFlush = false;
   private isClosed = false;
 
   constructor({ pool, indexer, isUpToDate, log, random }: SearchOptions) {
@@ -331,7 +332,8 @@ export class ArchiveSearch {
 
   /** Indexes what was flushed, here or by nodes that are gone. Call it after a flush. Returns why it keeps failing, or null. */
   index(): string | null {
-    if (!this.isClosed) this.indexing ??= this.indexAll().finally(() => (this.indexing = null));
+    this.hasNewFlush = true;
+    if (!this.isClosed) this.indexing ??= this.indexAll();
     return this.failures.count > 1 ? `messages cannot be indexed for searches: ${this.failures.reason}` : null;
   }
 
@@ -343,7 +345,8 @@ export class ArchiveSearch {
   private async indexAll(): Promise<void> {
     try {
       for (let hasMore = true; hasMore && !this.isClosed; ) {
-        hasMore = await this.indexRound();
+        this.hasNewFlush = false;
+        hasMore = (await this.indexRound()) || this.hasNewFlush;
         this.failures = { count: 0, reason: '' };
       }
     } catch (error) {
@@ -351,6 +354,8 @@ export class ArchiveSearch {
       this.failures = { count: this.failures.count + 1, reason: publicText(error) };
       // Also when a purge deleted a message meanwhile. The next flush starts this again.
       this.log.warn({ type: 'archive_index_failed', reason: errorText(error) }, 'messages could not be indexed for searches, will retry');
+    } finally {
+      this.indexing = null;
     }
   }
 
