@@ -8,7 +8,7 @@ import { FlushLoop } from './flush-loop.ts';
 import { ImageStore } from './images/store.ts';
 import { IndexCleaner } from './index-cleaner.ts';
 import type { ArchiveOptions } from './options.ts';
-import { openPools, searchesOver, type Pools } from './pool.ts';
+import { openPools, type Pools } from './pool.ts';
 import { Keeper } from './positions/keeper.ts';
 import { StaleProof, type ArchiveCluster } from './positions/ports.ts';
 import { PostgresStore } from './positions/store.ts';
@@ -75,7 +75,7 @@ export class Archive {
     });
     this.search = new ArchiveSearch({
       ...options,
-      pool: searchesOver(pools.reads),
+      pool: pools.reads,
       indexer: provedClient(writers),
       isUpToDate: () => this.#isUpToDate({ store, cluster, node }),
     });
@@ -101,6 +101,10 @@ export class Archive {
   /** For statements that change nothing. */
   get reads(): Queryable {
     return this.#pools.reads;
+  }
+
+  get readConnections(): number {
+    return this.#pools.reads.size;
   }
 
   /** Postgres may be down. */

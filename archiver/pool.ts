@@ -14,7 +14,6 @@ const READ_STATEMENT_MS = 4000;
 const WRITERS_MAX = 3;
 /** A read waits this long for a connection. A write waits for the one before it. */
 const READ_WAIT_MS = 5000;
-const SEARCHES_MAX = 2;
 const IDLE_MS = 30_000;
 
 export interface Pools {
@@ -30,12 +29,6 @@ export function openPools(config: DatabaseConfig & { readonly poolSize: number }
     writes: new Pool(writer, { size: writers }),
     reads: new Pool(reader, { size: config.poolSize - writers, waitMs: READ_WAIT_MS }),
   };
-}
-
-/** Searches can be slow, so they leave a connection to other reads if the pool has more than one. */
-export function searchesOver(reads: Pool): Queryable {
-  const places = new Semaphore(Math.max(1, Math.min(SEARCHES_MAX, reads.size - 1)), READ_WAIT_MS);
-  return { query: (text, values) => places.run(() => reads.query(text, values)) };
 }
 
 export class Pool implements Queryable {

@@ -24,17 +24,18 @@ type Place = Omit<SearchHit, 'snippet'>;
 
 export class Search {
   private readonly archive: { find(query: SearchQuery): Promise<readonly SearchHit[]> } | null;
-  private readonly queue = new FairQueue({
-    what: 'searches',
-    running: SEARCHES_AT_ONCE_MAX,
-    runningPerClient: SEARCHES_PER_CLIENT_MAX,
-    waiting: SEARCHES_WAITING_MAX,
-    waitingPerClient: SEARCHES_WAITING_PER_CLIENT_MAX,
-  });
+  private readonly queue: FairQueue;
 
-  /** `archive` null: this node has none. */
-  constructor(archive: Search['archive']) {
+  /** `archive` null: this node has none. Searches can be slow, so they leave one of several `connections` to other reads. */
+  constructor(archive: Search['archive'], connections = Infinity) {
     this.archive = archive;
+    this.queue = new FairQueue({
+      what: 'searches',
+      running: Math.max(1, Math.min(SEARCHES_AT_ONCE_MAX, connections - 1)),
+      runningPerClient: SEARCHES_PER_CLIENT_MAX,
+      waiting: SEARCHES_WAITING_MAX,
+      waitingPerClient: SEARCHES_WAITING_PER_CLIENT_MAX,
+    });
   }
 
   /** The answer's body. Throws ApiError archive_off, archive_unavailable, overloaded, and invalid_request for a wrong query. */

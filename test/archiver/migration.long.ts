@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import pg, { type Client } from 'pg';
 import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
-import { searchesOver } from '../../archiver/pool.ts';
 import type { Queryable } from '../../archiver/postgres.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { CALL_FORMAT } from '../../src/contexts/index.ts';
@@ -66,7 +65,7 @@ async function resultsOf(database: TestDatabase, client: Client, released?: Arch
   const { reads, writes } = access.pools;
   const options = {
     config: { postgresUrl: database.url },
-    pool: searchesOver(reads),
+    pool: reads,
     indexer: writes,
     isUpToDate: async () => true,
     log: new KeptLog(),

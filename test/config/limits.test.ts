@@ -59,6 +59,7 @@ function answers(length: number, raw: object = { once() {} }): Call {
 const ADMITTED: [start: () => Call, ofOneClient: number, ofAll: number][] = [
   [() => listings(), 1 + 64, 16 + 128],
   [() => searches(), 1 + 16, 2 + 64],
+  [() => searches(new Search({ find: never }, 2)), 1 + 16, 1 + 64],
   [() => longReads(), 1 + 256, 1 + 1024],
   [() => appends(64 * KiB), 2 + 512, 2 + 1024],
   [() => appends(64 * KiB + 1), 1 + 511, 1 + 1023],

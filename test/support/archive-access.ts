@@ -1,5 +1,5 @@
 /** Reads, searches and erasures in an archive that no node keeps, so that it has no position. */
-import { openPools, searchesOver } from '../../archiver/pool.ts';
+import { openPools } from '../../archiver/pool.ts';
 import { PostgresStore } from '../../archiver/positions/store.ts';
 import type { Queryable } from '../../archiver/postgres.ts';
 import { ArchiveReader } from '../../archiver/reader.ts';
@@ -25,7 +25,7 @@ export function openAccess(postgresUrl: string, { log = new KeptLog(), owner = '
   });
   const search = new ArchiveSearch({
     ...common,
-    pool: searchesOver(pools.reads),
+    pool: pools.reads,
     indexer: pools.writes,
     isUpToDate: async () => true,
   });
