@@ -322,7 +322,7 @@ class LimitsTest(unittest.TestCase):
                 await request.extensions.get("trace", mock.AsyncMock())(events.pop(0), {})
             await asyncio.sleep(99)
 
-        self.enterContext(mock.patch("fastpaca._patience.FIXED_SILENCES_MAX", 0))
+        self.enterContext(mock.patch.object(Patience, "fixed_limit", return_value=11))
         events = ["connection.connect_tcp.started"]
         self.assertEqual(self.errors_of(1, answer, retries=1)[0].outcome, "not_applied")
         events = ["connection.connect_tcp.started", "http11.send_request_headers.started"]

@@ -12,6 +12,7 @@ import httpx
 
 from fastpaca import AsyncClient, FastpacaError
 from fastpaca._net import ThreadWakeup
+from fastpaca._patience import Patience
 from test_vectors import VECTORS, answer_of, scripted
 
 HI = {"role": "user", "content": "Hi"}
@@ -46,7 +47,9 @@ class Cluster:
         self.open = self.open_max = self.free_at = 0
         http = httpx.AsyncClient(transport=httpx.MockTransport(self.answer))
         urls = [f"http://127.0.0.1/{node}" for node in load["nodes"]]
-        self.chat = AsyncClient(urls, http_client=http, timeout=load.get("timeout", 30)).context("c")
+        client = AsyncClient(urls, http_client=http, timeout=load.get("timeout", 30))
+        self.chat = client.context("c")
+        self.slow_chat = client.context("slow")
 
     async def answer(self, request):
         if request.method == "GET":
@@ -67,6 +70,8 @@ class Cluster:
         load, number, now = self.load, len(self.ages), time.monotonic()
         if request.url.path[1] == load.get("lost") or ("lost_every" in load and number % load["lost_every"] == 0):
             return 999
+        if "/slow/" in request.url.path:
+            return load["slow_leader"]
         self.free_at = max(self.free_at, now) + (1 / load["capacity"] if "capacity" in load else 0)
         return self.free_at - now + load["latencies"][number % len(load["latencies"])]
 
@@ -82,10 +87,11 @@ class LoadTest(unittest.TestCase):
                     self.assertGreaterEqual(found[name], least, found)
 
     async def play(self, load):
-        async def call():
+        async def call(number):
+            chat = cluster.slow_chat if "slow_leader" in load and number % 3 == 0 else cluster.chat
             started_at = time.monotonic()
             try:
-                await cluster.chat.append(HI)
+                await chat.append(HI)
                 successes.append(time.monotonic() - started_at)
             except FastpacaError as error:
                 self.assertEqual((error.code, error.outcome), ("overloaded", "not_applied"))
@@ -93,8 +99,8 @@ class LoadTest(unittest.TestCase):
 
         async def work(index):
             await asyncio.sleep(index / load["rate"] if "rate" in load else 0)
-            for _ in calls if "workers" in load else range(1):
-                await call()
+            for number in calls if "workers" in load else [index]:
+                await call(number)
 
         async def report():
             if "urgent" not in load["most"]:
@@ -163,3 +169,28 @@ class LoadTest(unittest.TestCase):
         for _ in range(25):
             self.assertRaises(FastpacaError, chat.info)
         self.assertEqual(limits[::2], [2] * 24 + [11])
+
+    def test_a_blocking_call_waits_less_once_answers_are_quick_again(self) -> None:
+        def answer(request):
+            limits.append(request.extensions["timeout"]["read"])
+            clock.now += latencies.pop(0)
+            return answer_of("ok")
+
+        limits = []
+        latencies = [1.5, 2.5, 4, 0, 0, 0]
+        clock = self.enterContext(Clock())
+        self.enterContext(mock.patch("time.monotonic", lambda: clock.now))
+        chat = scripted(answer, "http://127.0.0.1").context("c")
+        for pause in (0, 0, 0, 1, 4, 2):
+            clock.now += pause
+            chat.info()
+        self.assertEqual(limits, [2, 3, 5, 8, 3, 2])
+
+    def test_the_long_wait_of_a_blocking_client_ends_after_a_stall(self) -> None:
+        clock = self.enterContext(mock.patch("time.monotonic", return_value=0))
+        patience = Patience()
+        for _ in range(64):
+            patience.gave_up("write")
+        clock.return_value = 11
+        patience.answered("write", 0.02, was_hasty=True)
+        self.assertEqual(patience.fixed_limit("write"), 0.75)

@@ -75,6 +75,8 @@ class Request:
     body: bytes | None = None
     group: int | None = None
     is_stream: bool = False
+    silences: int = 0
+    """Attempts that were given up in a row."""
 
     @property
     def kind(self) -> Kind:
@@ -302,6 +304,7 @@ class Transport:
             except AttemptFailed as failure:
                 error = failure.error
                 was_silent = is_hasty and isinstance(failure.__cause__, httpx.TimeoutException)
+                request = replace(request, silences=request.silences + 1 if was_silent else 0)
                 if error.status in NODE_FAILED:
                     self._nodes.failed(index)
                 is_unknown = is_unknown or error.outcome == "unknown"
@@ -381,7 +384,8 @@ class Transport:
         else:
             answer = await exchange(self.net, pool, http, sent)
         if request.is_short:
-            self._patience.answered(request.kind, time.monotonic() - sent_at, was_hasty=is_hasty)
+            seconds = time.monotonic() - sent_at
+            self._patience.answered(request.kind, seconds, was_hasty=is_hasty, silences=request.silences)
         if answer.status not in TRANSIENT:
             self._nodes.answered(index, request.group, answer.headers)
         is_api = answer.status == 204 or answer.headers.get("content-type", "").startswith(ANSWERS)
