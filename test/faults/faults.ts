@@ -281,6 +281,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/http/overload/peak.test.ts',
     test: 'a peak is served in short turns and with few retries, and ends with its load',
   },
+  'free-repeats': {
+    source: 'sdk/src/client/patience.ts',
+    from: 'add(-FORGIVEN_PER_ANSWER)',
+    to: 'add(-SILENCES_MAX)',
+    file: 'test/sdk/vectors/load.test.ts',
+    test: 'a slow leader beside fast ones gets few repeats',
+  },
   'free-retries': {
     source: 'sdk/src/client/limits.ts',
     from: 'this.#tokens--;',

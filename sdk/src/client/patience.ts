@@ -4,6 +4,9 @@
  * - They are answered quickly: the connection is dead, and the call is repeated.
  * - They are answered slowly: the call waits twice as long as they did.
  * - None is answered: a bounded number of calls is repeated to find out.
+ *
+ * One slow leader beside fast ones looks like a dead connection, so repeats that do not help have
+ * a budget.
  */
 
 const PATIENCE_MS = 750;
@@ -12,11 +15,34 @@ const FIRST_PATIENCE_MS = 2000;
 const SLOW_MEMORY_MS = 300_000;
 /** Enough to replace every connection of a busy client. */
 const SILENCES_MAX = 64;
-/** Beyond that bound, one call is repeated in this time. */
-const PROBE_MS = 1000;
+const FORGIVEN_PER_SECOND = 1;
+const FORGIVEN_PER_ANSWER = 0.2;
 
 /** Counted apart: a node with a slow disk still reads quickly. */
 export type Kind = 'read' | 'write';
+
+/** Leaky bucket of the attempts that were given up, unless their repeat has helped. */
+class Silences {
+  #count = 0;
+  #countedAt = 0;
+
+  get count(): number {
+    const seconds = Math.max(0, performance.now() - this.#countedAt) / 1000;
+    return Math.max(0, this.#count - FORGIVEN_PER_SECOND * seconds);
+  }
+
+  add(change: number): void {
+    this.#count = this.count + change;
+    this.#countedAt = performance.now();
+  }
+}
+
+interface AnsweredAttempt {
+  /** The attempt could have been given up. */
+  readonly wasHasty: boolean;
+  /** Attempts of the call that were given up in a row before this attempt. */
+  readonly silences: number;
+}
 
 export class Patience {
   #leastMs = FIRST_PATIENCE_MS;
@@ -24,9 +50,7 @@ export class Patience {
   /** The patience while slow answers keep arriving. */
   #busyMs = 0;
   #busyUntil = 0;
-  /** Attempts that were given up since the last answer. */
-  readonly #silences: Record<Kind, number> = { read: 0, write: 0 };
-  #probeAt = 0;
+  readonly #silences: Record<Kind, Silences> = { read: new Silences(), write: new Silences() };
 
   /** No attempt is given up sooner. */
   get leastMs(): number {
@@ -37,16 +61,16 @@ export class Patience {
   tryGiveUp(kind: Kind, silentMs: number): boolean {
     const now = performance.now();
     if (now < this.#busyUntil && silentMs < this.#busyMs) return false;
-    if (this.#silences[kind] >= SILENCES_MAX && now < this.#probeAt) return false;
-    this.#silences[kind]++;
-    this.#probeAt = now + PROBE_MS;
+    if (this.#silences[kind].count + 1 > SILENCES_MAX) return false;
+    this.#silences[kind].add(1);
     return true;
   }
 
-  /** `wasHasty`: the attempt could have been given up. */
-  answered(kind: Kind, ms: number, wasHasty: boolean): void {
+  answered(kind: Kind, ms: number, { wasHasty, silences }: AnsweredAttempt): void {
     const now = performance.now();
-    this.#silences[kind] = 0;
+    this.#silences[kind].add(-FORGIVEN_PER_ANSWER);
+    // A quick answer shows that repeating has helped.
+    if (ms <= PATIENCE_MS) this.#silences[kind].add(-silences);
     const isMaximum = 2 * ms >= this.#busyMs || now >= this.#busyUntil;
     if (2 * ms > PATIENCE_MS && isMaximum) {
       this.#busyMs = 2 * ms;

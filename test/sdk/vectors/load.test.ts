@@ -13,6 +13,7 @@ interface Load {
   readonly refuses_until?: number | undefined;
   readonly lost?: string | undefined;
   readonly lost_every?: number | undefined;
+  readonly slow_leader?: number | undefined;
   readonly answer?: 'conflict';
   readonly timeout?: number | undefined;
 }
@@ -44,7 +45,8 @@ async function simulate(t: TestContext, load: Load) {
       init?.signal?.addEventListener('abort', reject);
       if (new URL(String(url)).pathname[1] === load.lost) return;
       if (load.lost_every && number % load.lost_every === 0) return;
-      const latency = load.latencies[number % load.latencies.length] ?? 0;
+      const slow = String(url).includes('/slow/') ? load.slow_leader : undefined;
+      const latency = slow ?? load.latencies[number % load.latencies.length] ?? 0;
       void sleep(freeAt - now() + latency).then(resolve);
     }).finally(() => open--);
     const isRefused = now() < (load.refuses_until ?? 0);
@@ -68,14 +70,14 @@ async function play(t: TestContext, ...work: Promise<unknown>[]): Promise<void> 
 
 for (const load of vectors.loads) {
   test(load.name, async (t) => {
-    const { chat, seen } = await simulate(t, load);
+    const { client, chat, seen } = await simulate(t, load);
     const results = { failed: 0, timely: 0, slowest: 0, first_failure: 999, urgent: 0 };
     let left = load.calls;
     const call = async () => {
       left--;
       const startedAt = now();
       try {
-        await append(chat);
+        await append(load.slow_leader && left % 3 === 0 ? client.context('slow') : chat);
         if (now() - startedAt <= 2) results.timely++;
       } catch (error) {
         const { code, outcome } = error as FastpacaError;
@@ -147,10 +149,10 @@ test('urgent retries have a budget', async (t) => {
 test('patience forgets its maximum under load', async (t) => {
   await simulate(t, STEADY);
   const patience = new Patience();
-  patience.answered('write', 5000, true);
+  patience.answered('write', 5000, { wasHasty: true, silences: 0 });
   for (let i = 0; i < 30; i++) {
     t.mock.timers.tick(500);
-    patience.answered('write', 400, true);
+    patience.answered('write', 400, { wasHasty: true, silences: 0 });
   }
   assert.ok(patience.tryGiveUp('write', 2000));
 });
