@@ -1,10 +1,12 @@
-/** Takes the attempts of one call through the client's limits. All its waits share one timeout. */
+/** Takes the attempts of one call through the client's limits. Its retries share one timeout. */
 import { FastpacaError } from './errors.ts';
 import type { Lane, Place } from './limits.ts';
 import type { WaitQueue } from './wait-queue.ts';
 
 /** A short timeout is meant for one attempt, and must not fail a burst. */
 const QUEUE_TIMEOUT_MS_MIN = 30_000;
+/** Places can hold a burst back more than slow disks or distant nodes would, so it gets longer. */
+const FIRST_WAIT_MS_MIN = 120_000;
 /** After a shorter wait, clock skew could date a write before an erasure that it followed. */
 const LONG_WAIT_MS = 1000;
 
@@ -13,12 +15,14 @@ export class Admission {
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal | undefined;
   #waitedMs = 0;
+  #leftMs: number;
   #place: Place | null = null;
   #hasToken = false;
 
   constructor(lane: Lane, timeoutMs: number, signal: AbortSignal | undefined) {
     this.#lane = lane;
     this.#timeoutMs = Math.max(timeoutMs, QUEUE_TIMEOUT_MS_MIN);
+    this.#leftMs = Math.max(timeoutMs, FIRST_WAIT_MS_MIN);
     this.#signal = signal;
   }
 
@@ -29,6 +33,7 @@ export class Admission {
   /** `failure`: that of the previous attempt. Returns the call's error if its time is up. */
   async enter(failure: FastpacaError | null): Promise<FastpacaError | null> {
     const { places, budget } = this.#lane;
+    if (failure !== null) this.#leftMs = Math.min(this.#leftMs, this.#timeoutMs);
     if (budget !== undefined && failure?.code === 'overloaded') {
       this.#hasToken = budget.queue.tryTake() ?? (await this.#wait(budget.queue)) ?? false;
       if (!this.#hasToken) return failure;
@@ -36,7 +41,7 @@ export class Admission {
     if (places === undefined) return null;
     this.#place = places.queue.tryTake() ?? (await this.#wait(places.queue));
     if (this.#place !== null) return null;
-    const message = `The call waited ${this.#timeoutMs} ms behind other calls of this client. Make fewer calls at once, raise timeoutMs, or add nodes.`;
+    const message = `The call waited ${Math.round(this.#waitedMs)} ms behind other calls of this client. Make fewer calls at once, raise timeoutMs, or add nodes.`;
     return failure ?? new FastpacaError(message, { code: 'overloaded', status: 429 });
   }
 
@@ -50,9 +55,11 @@ export class Admission {
 
   async #wait<Permit>(queue: WaitQueue<Permit>): Promise<Permit | null> {
     const since = performance.now();
-    const leftMs = Math.max(0, Math.ceil(this.#timeoutMs - this.#waitedMs));
+    const leftMs = Math.max(0, Math.ceil(this.#leftMs));
     const permit = await queue.wait(leftMs, this.#signal);
-    this.#waitedMs += performance.now() - since;
+    const ms = performance.now() - since;
+    this.#waitedMs += ms;
+    this.#leftMs -= ms;
     if (permit === null) this.#signal?.throwIfAborted();
     return permit;
   }

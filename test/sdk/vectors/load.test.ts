@@ -125,11 +125,11 @@ test('a served refusal returns its token', async (t) => {
   await play(t, calls);
 });
 
-test('a queued call fails after 30 s', async (t) => {
+test('a queued call fails after two minutes', async (t) => {
   const { chat } = await simulate(t, { nodes: 'a', latencies: [1], timeout: 2 });
-  const calls = times(2100, () => append(chat));
+  const calls = times(7900, () => append(chat));
   await play(t, assert.rejects(calls, { code: 'overloaded', outcome: 'not_applied' }));
-  assert.equal(Math.round(now()), 30);
+  assert.equal(Math.round(now()), 120);
 });
 
 test('a compaction passes the queue', async (t) => {
