@@ -394,6 +394,10 @@ export function divideOpenFiles(limit: number, { streamsMax, others }: { streams
   return { connections, streams, peerStreams: Math.min(quarter, Math.floor(connections / 2)) };
 }
 
+export function hasFewFiles(): boolean {
+  return openFilesLimit() < FILES_LOW;
+}
+
 /** Infinity if there is no limit, or it is unknown. */
 function openFilesLimit(): number {
   const report: { userLimits?: { open_files?: { soft?: unknown } } } = process.report.getReport();

@@ -7,9 +7,12 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
+import { hasFewFiles } from './connections.ts';
 
+/** Each is an open file. */
+const LINUX_SOCKETS = hasFewFiles() ? 16 : 64;
 /** Other systems lack reusePort, or send all connections to one of the sockets. */
-const SOCKETS = process.platform === 'linux' ? 64 : 1;
+const SOCKETS = process.platform === 'linux' ? LINUX_SOCKETS : 1;
 /** Connections that may wait for the next server. Further ones are closed. */
 const WAITING_MAX = 512;
 /** A waiting connection is read this far. Its end can be seen only behind its bytes. */
