@@ -15,6 +15,8 @@ export const WEIGHT_PER_TURN = 8;
 /** Below the time after which released clients send a call again. */
 export const LATE_MS = 500;
 export const BURST_MS = 5000;
+/** An overload ends after this time without a late call. Shorter lulls occur by chance. */
+const CALM_MS = 2000;
 /** Interval at which held lanes are checked. */
 const POLL_MS = 2;
 
@@ -82,12 +84,17 @@ class Lane {
   refuseLate(now: number): void {
     for (const waiter of this.#refusable) {
       if (now - waiter.since < LATE_MS) return;
-      if (waiter.since > this.#late.until) this.#late.since = waiter.since;
+      const lullMs = waiter.since - this.#late.until;
+      if (lullMs > (this.#wasOverload ? CALM_MS : 0)) this.#late.since = waiter.since;
       this.#late.until = now;
-      if (now - this.#late.since < BURST_MS) return;
+      if (!this.#wasOverload) return;
       this.#remove(waiter);
       waiter.call.refuse();
     }
+  }
+
+  get #wasOverload(): boolean {
+    return this.#late.until - this.#late.since >= BURST_MS;
   }
 
   #remove(waiter: Waiter): void {

@@ -76,10 +76,20 @@ test('in an overload, late calls are refused, and other clients do not wait', ()
   assert.deepEqual(waitsOf('chat'), [0]);
 });
 
-test('after an overload, a burst is served whole again', () => {
+test('a short lull does not end an overload', () => {
+  const { send, run, started, waitsOf } = startNode();
+  run(2 * BURST_MS, 2);
+  run(1000);
+  started.length = 0;
+  send(2000);
+  run(2000);
+  assert.ok(Math.max(...waitsOf('batch')) < LATE_MS);
+});
+
+test('two seconds after an overload, a burst is served whole again', () => {
   const { send, run, refused } = startNode();
   run(2 * BURST_MS, 2);
-  run(LATE_MS + 10);
+  run(LATE_MS + 2010);
   assert.ok(refused.splice(0).length > 0);
   send(4000);
   run(BURST_MS);
