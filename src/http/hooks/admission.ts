@@ -11,7 +11,7 @@ import type { Leaders } from './leader-headers.ts';
 import { callsModel, isRead } from './rights.ts';
 
 /** A call for a model is two writes, and a request to the upstream. */
-const MODEL_CALL_WEIGHT = 3;
+const MODEL_CALL_WEIGHT = 4;
 /** So many bytes of a body are about the work of a small call. */
 const BYTES_PER_WEIGHT = 4096;
 
