@@ -10,15 +10,20 @@ import { IndexCleaner } from './index-cleaner.ts';
 import type { ArchiveOptions } from './options.ts';
 import { openPools, type Pools } from './pool.ts';
 import { Keeper } from './positions/keeper.ts';
+import { reportOf, type NodeReport } from './positions/node-report.ts';
 import { StaleProof, type ArchiveCluster } from './positions/ports.ts';
 import { PostgresStore } from './positions/store.ts';
 import { isUpToDate, type UpToDateParts } from './positions/up-to-date.ts';
 import { FAULTS } from './positions/verdict.ts';
 import { Watch } from './positions/watch.ts';
+import { Witnesses } from './positions/witnesses.ts';
 import { Writers } from './positions/writers.ts';
-import { ArchiveSetupError, Breaker, errorText, type Queryable } from './postgres.ts';
+import { ArchiveSetupError, Breaker, errorText, publicText, type Queryable } from './postgres.ts';
 import { provedClient, type PostgresWriters } from './proved-client.ts';
 import { ArchiveReader } from './reader.ts';
+import { ContextRepair } from './repair/context-repair.ts';
+import { lackingContexts } from './repair/counts.ts';
+import { MissingRows } from './repair/missing-rows.ts';
 import { Repair } from './repair/repair.ts';
 import { ArchiveSearch } from './search.ts';
 import { stillMsOf, tickMsOf, WatchLoop } from './watch-loop.ts';
@@ -39,6 +44,7 @@ export class Archive {
   readonly #options: ArchiveOptions;
   readonly #pools: Pools;
   readonly #writers: PostgresWriters;
+  readonly #missing: MissingRows;
   readonly #trimming: Job;
   readonly #erasureBreaker: Breaker;
 
@@ -50,6 +56,14 @@ export class Archive {
     const watch = new Watch({ store, cluster, node, graceMs: config.graceMs });
     const onRollback = (groups: number): void => this.#noteRollback(groups);
     const writers = new Writers({ store, cluster, node, watch, onRollback });
+    const missing = new MissingRows({
+      rowsOf: node.rowsOf,
+      writers,
+      count: (ranges) => lackingContexts(provedClient(writers), ranges),
+      rewrite: (context, writer) =>
+        new ContextRepair(provedClient(writers, [writer]), context, { node, log }).run(),
+      onFound: (context) => this.#noteMissing(context),
+    });
     const indexCleaner = new IndexCleaner({ pool: pools.writes, log });
     const onRepaired = (): void => indexCleaner.resumeSoon();
     const tickMs = tickMsOf(config);
@@ -57,12 +71,13 @@ export class Archive {
     this.#options = options;
     this.#pools = pools;
     this.#writers = writers;
+    this.#missing = missing;
     this.indexCleaner = indexCleaner;
     this.#trimming = new Job('archive', log);
     this.#erasureBreaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now });
     this.store = store;
     this.watch = watch;
-    this.images = new ImageStore({ reads: pools.reads, writers, backlog });
+    this.images = new ImageStore({ reads: pools.reads, writers, backlog, missing });
     this.reader = new ArchiveReader({
       ...options,
       pool: pools.reads,
@@ -83,7 +98,7 @@ export class Archive {
       pool: pools.writes,
       watch,
       writers,
-      repair: new Repair({ ...options, node, writers, onRepaired }),
+      repair: new Repair({ ...options, node, writers, missing, onRepaired }),
       indexCleaner,
       onFlushed: () => this.search.index(),
     });
@@ -92,6 +107,7 @@ export class Archive {
     this.watchLoop = new WatchLoop({
       watch,
       keeper: this.keeper,
+      witnesses: new Witnesses({ cluster, watch, graceMs: config.graceMs }),
       tickMs,
       log,
       onTick: () => this.#onTick(),
@@ -119,6 +135,18 @@ export class Archive {
     const { owner } = await this.store.readClaim();
     const fault = owner === this.watch.owner ? this.watch.fault : 'foreign';
     if (fault !== null) throw new ArchiveSetupError(FAULTS[fault]);
+  }
+
+  /** Never rejects. */
+  report(): Promise<NodeReport> {
+    return reportOf(this.watch, () => {
+      const { state, error } = this.flushes.job.report();
+      return {
+        positionFailure: this.watchLoop.writeFailure,
+        jobFailure: state === 'failing' ? (error?.reason ?? '') : null,
+        hasMissingRows: this.#missing.areDue,
+      };
+    });
   }
 
   /** Erases in a group led here. False if that is not certain: it must then be repeated. */
@@ -154,9 +182,30 @@ export class Archive {
     if (!this.watch.mayWrite) return;
     if (this.#writers.isIncomplete) this.flushes.wake();
     this.#trimming.start(async () => {
-      await this.#options.backlog.trim(() => this.#trimming.isClosed);
+      await this.#trim();
       await this.#writers.dropIdleJournals();
     });
+  }
+
+  /** After a failure, the next flush queues the messages again. */
+  async #trim(): Promise<void> {
+    const { backlog, log } = this.#options;
+    const job = this.#trimming;
+    try {
+      await backlog.trim({ missing: this.#missing, isClosed: () => job.isClosed });
+      job.resumed();
+    } catch (error) {
+      if (job.isClosed || error instanceof StaleProof) return;
+      job.failed(`messages cannot be trimmed: ${publicText(error)}`);
+      const fields = { type: 'archive_failed', reason: errorText(error) };
+      log.warn(fields, 'messages cannot be counted in the archive, and stay on the nodes');
+    }
+  }
+
+  #noteMissing(context: string): void {
+    const fields = { type: 'archive_rows_missing', context_id: context };
+    this.#options.log.warn(fields, 'Postgres lacks rows of a context, which the nodes write again');
+    this.flushes.wake();
   }
 
   #noteRollback(groups: number): void {

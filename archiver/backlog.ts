@@ -10,7 +10,7 @@ import { splitRow, type ArchiveMessage } from './archived-rows.ts';
 import { callsFrom, unarchivedCalls, withPrices, type CallPrices, type CallSlice, type PricedCall } from './model-calls.ts';
 import type { GroupWriter } from './positions/group-writer.ts';
 import type { ArchiveGroups } from './positions/ports.ts';
-import { Trims } from './trims.ts';
+import { Trims, type TrimRun } from './trims.ts';
 import type { LossKeeper } from './repair/loss-keeper.ts';
 
 const PAGE = 500;
@@ -224,8 +224,8 @@ export class Backlog {
   }
 
   /** Trims the messages whose flush has outlasted the grace. */
-  trim(isClosed: () => boolean): Promise<void> {
-    return this.trims.run(isClosed);
+  trim(run: TrimRun): Promise<void> {
+    return this.trims.run(run);
   }
 
   private async compactions(context: string, header: ContextHeader): Promise<CompactionRecord[]> {

@@ -9,12 +9,14 @@ import {
   Cuts,
   hasTrimmable,
   isVisible,
+  TRIM_ROWS_MAX,
   trimmedBy,
   type ArchiveAck,
   type ContextHeader,
   type Rows,
 } from '../src/contexts/records/index.ts';
 import type { GroupWriter, Written } from './positions/group-writer.ts';
+import type { MissingRows } from './repair/missing-rows.ts';
 
 /** Messages being trimmed by all commands of this node; more at once delay appends. */
 export const TRIM_ROWS_AT_ONCE = 1024;
@@ -51,9 +53,14 @@ interface GroupQueue {
 
 interface Trim {
   readonly written: Written;
-  readonly acks: readonly ArchiveAck[];
+  acks: readonly ArchiveAck[];
   /** Messages that its next command trims. */
   rows: number;
+}
+
+export interface TrimRun {
+  readonly missing: Pick<MissingRows, 'among'>;
+  readonly isClosed: () => boolean;
 }
 
 export class Trims {
@@ -80,11 +87,14 @@ export class Trims {
     return this.#queues.get(writer)?.newest.has(context) ?? false;
   }
 
-  /** Trims all that has outlasted the grace. One command trims a bounded number of messages. */
-  async run(isClosed: () => boolean): Promise<void> {
+  /**
+   * Trims all that has outlasted the grace. One command trims a bounded number of messages.
+   * Throws StaleProof, and errors of Postgres.
+   */
+  async run(run: TrimRun): Promise<void> {
     let trims = [...this.#queues].flatMap(([writer, queue]) => this.#takeSettled(writer, queue));
-    while (trims.length > 0 && !isClosed()) {
-      const isLeft = await this.#proposeAll(trims, isClosed);
+    while (trims.length > 0 && !run.isClosed()) {
+      const isLeft = await this.#proposeAll(trims, run);
       trims = trims.filter((trim) => isLeft.has(trim));
     }
   }
@@ -128,7 +138,7 @@ export class Trims {
   }
 
   /** Returns the trims that have messages left. */
-  async #proposeAll(trims: readonly Trim[], isClosed: () => boolean): Promise<Set<Trim>> {
+  async #proposeAll(trims: readonly Trim[], { missing, isClosed }: TrimRun): Promise<Set<Trim>> {
     const isLeft = new Set<Trim>();
     // Small ones do not wait for large ones.
     const waiting = trims.toSorted((a, b) => a.rows - b.rows);
@@ -136,25 +146,45 @@ export class Trims {
       let rows = 0;
       const end = waiting.findIndex((trim) => (rows += trim.rows) > TRIM_ROWS_AT_ONCE);
       await this.#waitForDisk();
-      const proposed = waiting.splice(0, end === -1 ? waiting.length : end).map(async (trim) => {
-        if (await this.#propose(trim)) isLeft.add(trim);
+      const some = waiting.splice(0, end === -1 ? waiting.length : end);
+      const steps = new Map(some.map((trim) => [trim, this.#nextStep(trim)]));
+      const staying = await missing.among([...steps.values()].flat());
+      const isCounted = ({ context }: ArchiveAck): boolean => !staying.has(context);
+      const proposed = [...steps].map(async ([trim, step]) => {
+        trim.acks = trim.acks.filter(isCounted);
+        const hasTrimmed = await this.#propose(trim, step.filter(isCounted));
+        trim.rows = this.#trimmable(trim.acks);
+        const hasAdvanced = hasTrimmed || !step.every(isCounted);
+        if (hasAdvanced && trim.rows > 0) isLeft.add(trim);
       });
       await Promise.all(proposed);
     }
     return isLeft;
   }
 
-  /** True if it has trimmed some messages, and has more. */
-  async #propose(trim: Trim): Promise<boolean> {
+  /** The marks for one command. They let it trim only what is counted, whatever is applied before it. */
+  #nextStep({ acks }: Trim): ArchiveAck[] {
+    const step: ArchiveAck[] = [];
+    let left = TRIM_ROWS_MAX;
+    for (const ack of acks) {
+      const rows = Math.min(left, this.#trimmable([ack]));
+      const upto = left === 0 ? 0 : (this.#header(ack.context)?.trimmedSeq ?? 0) + rows;
+      step.push({ ...ack, upto: Math.min(ack.upto, upto) });
+      left -= rows;
+    }
+    return step;
+  }
+
+  /** True if it has trimmed some messages. */
+  async #propose({ written }: Trim, acks: readonly ArchiveAck[]): Promise<boolean> {
+    if (acks.length === 0) return false;
     const { tailKeep, trimmed } = this.#node;
-    const { acks, written } = trim;
     const { writer, position } = written;
     const before = this.#trimmedSeqs(acks);
     await writer.propose({ type: 'archive_trim', context: '', position, acks, tailKeep });
     const count = Math.max(0, this.#trimmedSeqs(acks) - before);
     trimmed.inc(count);
-    trim.rows = this.#trimmable(acks);
-    return count > 0 && trim.rows > 0;
+    return count > 0;
   }
 
   async #waitForDisk(): Promise<void> {

@@ -4,6 +4,7 @@ import type { ArchiveOptions } from './options.ts';
 import type { Keeper } from './positions/keeper.ts';
 import { FAULTS } from './positions/verdict.ts';
 import type { Watch } from './positions/watch.ts';
+import type { Witnesses } from './positions/witnesses.ts';
 import { ArchiveSetupError, errorText, publicText } from './postgres.ts';
 
 /** The pause while this node waits for its first confirmation, or for the end of a rollback. */
@@ -32,6 +33,7 @@ export const STILL_MS_MAX = stillMsOf(TICK_MS_MAX);
 export interface WatchLoopOptions extends Pick<ArchiveOptions, 'log'> {
   readonly watch: Watch;
   readonly keeper: Keeper;
+  readonly witnesses: Witnesses;
   readonly tickMs: number;
   readonly onTick: () => void;
 }
@@ -43,14 +45,15 @@ export class WatchLoop {
   /** Why Postgres failed in the last round, such as a standby that only reads; else null. */
   writeFailure: string | null = null;
   readonly #options: WatchLoopOptions;
-  #observedAt = 0;
+  /** The step in the database, and when this node first saw it. */
+  #seen = { step: 0, at: 0 };
   /** The confirmed step, and when this node first saw it. */
   #confirmed: { readonly step: number; readonly at: number } | null = null;
 
   constructor(options: WatchLoopOptions) {
     this.#options = options;
     this.job = new Job('archive', options.log);
-    options.watch.subscribe({ observed: () => (this.#observedAt = performance.now()) });
+    options.watch.subscribe({ observed: () => this.#noteStep() });
   }
 
   start(): void {
@@ -58,12 +61,9 @@ export class WatchLoop {
   }
 
   async #run(): Promise<void> {
-    const { watch, keeper, tickMs, onTick } = this.#options;
+    const { watch, tickMs, onTick } = this.#options;
     for (let pauseMs = 0; await this.job.pause(pauseMs);) {
-      // Each question of the keeper makes this node observe too.
-      const isFresh = performance.now() - this.#observedAt < tickMs;
-      const isIdle = watch.mayWrite && !keeper.isKeeping && this.writeFailure === null;
-      const isDone = (isFresh && isIdle) || (await this.#round());
+      const isDone = await this.#round();
       const isWaiting = isDone && !watch.mayWrite && watch.fault === null;
       pauseMs = isWaiting ? Math.min(EAGER_MS, tickMs) : tickMs;
       if (!isDone || watch.fault !== null) this.#confirmed = null;
@@ -75,6 +75,18 @@ export class WatchLoop {
     }
   }
 
+  #noteStep(): void {
+    const step = this.#options.watch.latest?.positions.cluster?.step ?? 0;
+    if (step !== this.#seen.step) this.#seen = { step, at: performance.now() };
+  }
+
+  /** Whether another node is the keeper. Each of its questions makes this node observe too. */
+  get #isFollowing(): boolean {
+    const { watch, keeper, tickMs } = this.#options;
+    const isFresh = performance.now() - this.#seen.at < tickMs;
+    return isFresh && watch.mayWrite && !keeper.isKeeping && this.writeFailure === null;
+  }
+
   #isUnconfirmed(): boolean {
     const step = this.#options.watch.confirmedStep;
     if (step !== this.#confirmed?.step) this.#confirmed = { step, at: performance.now() };
@@ -83,9 +95,10 @@ export class WatchLoop {
 
   /** False if Postgres has failed. */
   async #round(): Promise<boolean> {
-    const { keeper, log } = this.#options;
+    const { keeper, witnesses, log } = this.#options;
     try {
-      await keeper.round();
+      if (!this.#isFollowing) await keeper.round();
+      await witnesses.round();
       this.isUnusable = false;
       this.writeFailure = null;
       return true;

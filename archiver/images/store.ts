@@ -4,6 +4,8 @@ import type { ArchiveOptions } from '../options.ts';
 import type { Written } from '../positions/group-writer.ts';
 import type { Queryable } from '../postgres.ts';
 import { provedClient, type PostgresWriters } from '../proved-client.ts';
+import { lostImages } from '../repair/lost-images.ts';
+import type { MissingRows } from '../repair/missing-rows.ts';
 import type { ImageName } from './image.ts';
 import { deleteImage } from './queries.ts';
 import { writeImages, type NewImage } from './writer.ts';
@@ -29,6 +31,7 @@ interface ImageStoreOptions {
   readonly reads: Queryable;
   readonly writers: PostgresWriters;
   readonly backlog: Pick<ArchiveOptions['backlog'], 'stateOf'>;
+  readonly missing: Pick<MissingRows, 'among' | 'add'>;
 }
 
 export class ImageStore {
@@ -48,7 +51,7 @@ export class ImageStore {
     contexts: readonly string[],
     begin: (context: string) => Promise<NewImage | null>,
   ): Promise<StoredImage[]> {
-    const { reads, writers } = this.#options;
+    const { reads, writers, missing } = this.#options;
     if ((await reads.query(IS_FILLING)).rows.length > 0) return [];
     const groups = new Set(contexts.map(groupOf));
     const own = new Map([...writers.ready()].filter(([group]) => groups.has(group)));
@@ -56,25 +59,46 @@ export class ImageStore {
     const images = begun.filter((image) => image !== null);
     if (images.length === 0) return [];
     const names = await writeImages(provedClient(writers, [...own.values()]), images);
+    // Postgres refuses the image of a context whose own row it has lost.
+    const stored = new Set(names.map(({ context }) => context));
+    for (const { context } of images) if (!stored.has(context)) missing.add(context);
     return names.flatMap((name) => {
       const written = own.get(groupOf(name.context))?.written();
       return written === undefined ? [] : { ...name, written };
     });
   }
 
+  /** Those that Postgres has now, with their contexts' messages. Throws StaleProof, and errors of Postgres. */
+  async intact<Name extends ImageName>(names: readonly Name[]): Promise<Name[]> {
+    const { writers, backlog, missing } = this.#options;
+    const staying = await missing.among(
+      names.map(({ context }) => ({ context, upto: backlog.stateOf(context)?.lastSeq ?? 0 })),
+    );
+    const lost = await lostImages(provedClient(writers), names);
+    return names.filter(({ context }) => !staying.has(context) && !lost.has(context));
+  }
+
   /** Deletes the outdated images of the contexts led here. After a restore, a header may name one again. */
   async deleteOutdated(): Promise<void> {
-    const { reads, writers, backlog } = this.#options;
+    const { reads, writers } = this.#options;
     for (let after = { context: '', image: 0 }; ;) {
       const { rows } = await reads.query<typeof after>(OUTDATED, [after.context, after.image]);
       for (const found of rows) {
         after = found;
         const writer = writers.of(groupOf(found.context));
         if (writer?.repair !== null) continue;
-        if (backlog.stateOf(found.context)?.cold?.image === found.image) continue;
+        if (await this.#isNeeded(found)) continue;
         await writers.transact([writer], (client) => deleteImage(client, found));
       }
       if (rows.length < PAGE) return;
     }
+  }
+
+  /** A salvage needs a former image if Postgres lacks the context's own. */
+  async #isNeeded({ context, image }: Omit<ImageName, 'digest'>): Promise<boolean> {
+    const { reads, backlog } = this.#options;
+    const cold = backlog.stateOf(context)?.cold;
+    if (cold === undefined) return false;
+    return cold.image === image || (await lostImages(reads, [{ context, ...cold }])).size > 0;
   }
 }

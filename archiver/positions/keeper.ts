@@ -8,6 +8,7 @@
  *
  * Another node takes over when the position has stood still, and a majority sees it as that node does.
  */
+import { isMajority, majorityAgrees } from './majority.ts';
 import type { ArchiveCluster, PositionStore, Report } from './ports.ts';
 import { isSamePosition, nextPosition, type ClusterPosition } from './record.ts';
 import { isFault } from './verdict.ts';
@@ -138,34 +139,24 @@ export class Keeper {
   async #advance(seen: Observation, next: ClusterPosition): Promise<boolean> {
     const { store, cluster } = this.#options;
     const at = Math.floor(cluster.now());
-    if (!(await store.move(seen.positions, next))) return false;
+    // No journal has the writes from before the first position.
+    const needsRewrite = seen.verdict === 'rolled_back' && seen.positions.cluster === null;
+    if (!(await store.move(seen.positions, next, needsRewrite))) return false;
     await this.#confirm(next, at);
     return true;
   }
 
   async #confirm(next: ClusterPosition, at: number): Promise<void> {
     const { cluster, watch } = this.#options;
-    const [own, isSeen] = await Promise.all([watch.observe(), this.#majoritySees(next)]);
+    const [own, isSeen] = await Promise.all([
+      watch.observe(),
+      majorityAgrees(cluster.askMembers(), (report) => agrees(report, next)),
+    ]);
     if (!isSeen || own?.verdict !== 'current' || !isSamePosition(own.positions.cluster, next))
       return;
     if (!(await cluster.propose({ type: 'archive_confirm', ...next, at }))) return;
     this.#run = next.run;
     watch.peerFault = null;
-  }
-
-  /** Does not wait for more members than it needs. */
-  async #majoritySees(position: ClusterPosition): Promise<boolean> {
-    const answers = this.#options.cluster.askMembers();
-    if (answers.length === 0) return true;
-    let count = 0;
-    const { promise, resolve } = Promise.withResolvers<boolean>();
-    const counted = answers.map(async (answer) => {
-      const report = await answer;
-      if (report !== null && agrees(report, position)) count++;
-      if (isMajority(count, answers.length)) resolve(true);
-    });
-    void Promise.all(counted).then(() => resolve(false));
-    return promise;
   }
 }
 
@@ -177,9 +168,4 @@ function hasDatabase(report: Report | null): report is Report {
 function agrees({ verdict, position }: Report, own: ClusterPosition | null): boolean {
   const isUsable = verdict === 'current' || verdict === 'rolled_back' || verdict === 'accepted';
   return isUsable && isSamePosition(position, own);
-}
-
-/** Both counts leave out this node, which agrees. */
-function isMajority(agreeing: number, others: number): boolean {
-  return 2 * (agreeing + 1) > others + 1;
 }

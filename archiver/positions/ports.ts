@@ -66,8 +66,11 @@ export interface PositionStore<Client> {
   adopt(owner: string, run: string): Promise<void>;
   /** Throws unless the position can be written. Changes nothing. */
   checkWritable(): Promise<void>;
-  /** Also takes up the acceptance of `from`. False if the database has changed since. */
-  move(from: Positions, to: ClusterPosition): Promise<boolean>;
+  /**
+   * Also takes up the acceptance of `from`. `needsRewrite` makes that repair due in all groups.
+   * False if the database has changed since.
+   */
+  move(from: Positions, to: ClusterPosition, needsRewrite?: boolean): Promise<boolean>;
   /** Resolves once Postgres has committed durably. Throws StaleProof, and errors of Postgres. */
   transact<T>(proof: Proof, work: (client: Client) => Promise<T>): Promise<T>;
   erase(client: Client, erasures: readonly ArchiveErasure[]): Promise<void>;
@@ -88,6 +91,8 @@ export type DatabaseFault = 'behind' | 'ahead' | 'empty' | 'foreign';
 export interface Report {
   readonly verdict: Verdict | 'unreachable' | 'off';
   readonly position: ClusterPosition | null;
+  /** By group. Nodes of 0.3.0 leave it out. */
+  readonly groups?: readonly GroupPosition[];
 }
 
 /** The newest position of a group that a replica knows Postgres to have committed. */

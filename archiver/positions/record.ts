@@ -39,7 +39,7 @@ export type RecordCommand =
   | ({ readonly type: 'archive_confirm'; readonly at: number } & ClusterPosition)
   | { readonly type: 'archive_detach' };
 
-/** An archive that has gone back by more runs counts as a stranger's. */
+/** An archive that has gone back by more runs needs an operator. */
 const RUNS_MAX = 64;
 
 /** Null: the cluster has no archive. A refused command returns `record` itself. */
@@ -78,6 +78,11 @@ export function isOwnPosition(
   { run, step }: ClusterPosition,
 ): boolean {
   return record?.runs.some(({ id, lastStep }) => id === run && step <= lastStep) ?? false;
+}
+
+/** Whether the position is so old that the record may have dropped its run. */
+export function isForgotten(record: ArchiveRecord | null, { step }: ClusterPosition): boolean {
+  return step < (record?.runs.at(-RUNS_MAX)?.lastStep ?? 0);
 }
 
 export function isSamePosition(a: ClusterPosition | null, b: ClusterPosition | null): boolean {

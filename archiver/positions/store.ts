@@ -65,6 +65,8 @@ WITH moved AS (
 ), accepted AS (
   UPDATE fastpaca_positions SET term = 0, count = 0, repair = CASE WHEN 'adoption' IN ($4, repair) THEN 'adoption' ELSE 'acceptance' END
   WHERE $4 IS NOT NULL AND EXISTS (SELECT FROM moved)
+), rewritten AS (
+  UPDATE fastpaca_positions SET repair = 'rewrite' WHERE $8 AND repair IS NULL AND EXISTS (SELECT FROM moved)
 )
 SELECT ${DURABLE} FROM moved`;
 
@@ -153,7 +155,7 @@ export class PostgresStore implements PositionStore<Queryable> {
     await this.#options.pools.writes.query(TOUCH);
   }
 
-  async move(from: Positions, to: ClusterPosition): Promise<boolean> {
+  async move(from: Positions, to: ClusterPosition, needsRewrite = false): Promise<boolean> {
     const { owner, cluster, acceptance, adoptedBy } = from;
     const seen = [owner, cluster?.run ?? null, cluster?.step ?? null, acceptance];
     const moved = await this.#options.pools.writes.query(MOVE, [
@@ -161,6 +163,7 @@ export class PostgresStore implements PositionStore<Queryable> {
       to.run,
       to.step,
       adoptedBy,
+      needsRewrite,
     ]);
     return moved.rows.length > 0;
   }

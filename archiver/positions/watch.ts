@@ -22,6 +22,8 @@ import { isFault, judge, type Fault } from './verdict.ts';
 export interface Observation {
   readonly positions: Positions;
   readonly verdict: Verdict;
+  /** The cluster's time before the positions were read. */
+  readonly at: number;
 }
 
 interface WatchListener {
@@ -43,6 +45,10 @@ export class Watch {
   owner: string | null = null;
   /** A fault that only a comparison with the other nodes shows. The keeper sets it. */
   peerFault: Fault | null = null;
+  /** The others follow the cluster's position, but lack this node's writes. The witnesses set it. */
+  isAlone = false;
+  /** A majority has seen all that this node wrote before this time of the cluster. */
+  witnessedAt = 0;
   readonly #options: WatchOptions;
   readonly #listeners: WatchListener[] = [];
   #latest: Observation | null = null;
@@ -67,7 +73,15 @@ export class Watch {
 
   get fault(): Fault | null {
     const verdict = this.#latest?.verdict ?? 'unclaimed';
-    return this.peerFault ?? (isFault(verdict) ? verdict : null);
+    if (this.peerFault !== null) return this.peerFault;
+    if (isFault(verdict)) return verdict;
+    return this.isAlone ? 'differs' : null;
+  }
+
+  /** A majority has the positions of this observation in their own databases. */
+  witnessed({ at }: Observation): void {
+    this.witnessedAt = at;
+    this.isAlone = false;
   }
 
   /**
@@ -76,7 +90,7 @@ export class Watch {
    */
   get mayWrite(): boolean {
     const { cluster } = this.#options;
-    if (this.#latest?.verdict !== 'current' || this.peerFault !== null) return false;
+    if (this.#latest?.verdict !== 'current' || this.fault !== null) return false;
     const confirmed = cluster.record()?.confirmed ?? null;
     return confirmed !== null && !isSamePosition(confirmed, this.#atStart?.position ?? null);
   }
@@ -93,7 +107,7 @@ export class Watch {
     const seenStep = this.#latest?.positions.cluster?.step ?? 0;
     // Only the same position shows that this node's database is that of the majority.
     if (!this.mayWrite || confirmed === null || seenStep < confirmed.step) return 0;
-    return Math.max(0, confirmed.at - graceMs);
+    return Math.max(0, Math.min(confirmed.at - graceMs, this.witnessedAt));
   }
 
   /** Whether the database had this position of the group at the last observation. */
@@ -120,20 +134,23 @@ export class Watch {
 
   /** Null if this node does not know the cluster's record now. Throws errors of Postgres. */
   async observe(): Promise<Observation | null> {
-    const { store, cluster } = this.#options;
+    const { store, cluster, node } = this.#options;
     const { owner } = this;
     if (owner === null || !(await cluster.catchUp())) return null;
     const number = ++this.#begun;
     const confirmed = cluster.record()?.confirmed ?? null;
     this.#atStart ??= { position: confirmed };
     const before = { owner, confirmedStep: confirmed?.step ?? 0, groups: this.#hostedGroups() };
+    const at = Math.floor(cluster.now());
     const readers = this.#listeners.map((listener) => listener.reading?.());
     const positions = await store.read(owner);
     const hasHadArchive = confirmed !== null || (await this.#hadEarlierArchive(positions));
-    const judged = () => judge(positions, { ...before, hasHadArchive, record: cluster.record() });
+    const newestImageOf = (group: number): number => newestImage(node.groupRows(group));
+    const expected = { ...before, hasHadArchive, newestImageOf };
+    const judged = () => judge(positions, { ...expected, record: cluster.record() });
     // A keeper may have chosen that position since this node caught up.
     if (judged() === 'ahead' && !(await cluster.catchUp())) return null;
-    const observation = { positions, verdict: judged() };
+    const observation = { positions, verdict: judged(), at };
     for (const reader of readers) reader?.(positions);
     if (number < this.#latestNumber) return observation;
     this.#latestNumber = number;
@@ -154,13 +171,8 @@ export class Watch {
 
   #hostedGroups() {
     const { groups, hosts, groupRows } = this.#options.node;
-    const hasPosition = (this.#options.cluster.record()?.confirmed ?? null) !== null;
     return groups()
       .filter(hosts)
-      .map((group) => {
-        const rows = groupRows(group);
-        const { released } = archiveState(rows);
-        return { group, released, newestImage: hasPosition ? 0 : newestImage(rows) };
-      });
+      .map((group) => ({ group, released: archiveState(groupRows(group)).released }));
   }
 }

@@ -15,7 +15,7 @@ import {
 import { Semaphore } from '../semaphore.ts';
 import { GroupWriter, type WriterParts } from './group-writer.ts';
 import { StaleProof, type Positions, type PositionStore, type RepairKind } from './ports.ts';
-import { lacks } from './verdict.ts';
+import { isAccepted, lacks } from './verdict.ts';
 import type { Watch } from './watch.ts';
 
 /** A group that writes nothing drops its journal after this time. */
@@ -150,7 +150,8 @@ export class Writers<Client> {
       const committed = laterOf(acked, this.#writers.get(group)?.position ?? NO_POSITION);
       const writer = this.#create(group, term, seen.positions);
       if (writer === null) continue;
-      if (writer.repair === null && precedes(writer.position, committed)) rolledBack.push(writer);
+      if (!isAccepted(writer.repair) && precedes(writer.position, committed))
+        rolledBack.push(writer);
       else this.#opened.add(writer);
     }
     if (rolledBack.length === 0) return;
@@ -190,7 +191,7 @@ export class Writers<Client> {
       const erasures = lost[i] ?? null;
       if (!writer.isLive || erasures === null) continue;
       const { journaled } = archiveState(this.#options.node.groupRows(writer.group));
-      const repair = precedes(writer.position, journaled) ? 'rewrite' : null;
+      const repair = precedes(writer.position, journaled) ? 'rewrite' : writer.repair;
       await this.transact([writer], (client) => store.erase(client, erasures), repair);
       this.#opened.add(writer);
     }

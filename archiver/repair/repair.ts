@@ -12,6 +12,7 @@ import type { Queryable } from '../postgres.ts';
 import { provedClient, type PostgresWriters } from '../proved-client.ts';
 import { ContextRepair } from './context-repair.ts';
 import { settleLosses } from './losses.ts';
+import type { MissingRows } from './missing-rows.ts';
 import { deleteSurplus, deleteUnknown } from './surplus.ts';
 
 const PAGE = 500;
@@ -24,6 +25,7 @@ ON CONFLICT (raft_group) DO UPDATE SET loss_accepted_at = excluded.loss_accepted
 export interface RepairOptions extends Pick<ArchiveOptions, 'log' | 'random'> {
   readonly node: ArchiveNode;
   readonly writers: PostgresWriters;
+  readonly missing: Pick<MissingRows, 'writeAgain'>;
   /** Called after the last group. */
   readonly onRepaired: () => void;
 }
@@ -48,7 +50,8 @@ export class Repair {
   }
 
   async *#repairAll(): AsyncGenerator<void> {
-    const { node, writers, random, log, onRepaired } = this.#options;
+    const { node, writers, missing, random, log, onRepaired } = this.#options;
+    yield* missing.writeAgain();
     const due = node.groups().flatMap((group) => {
       const writer = writers.of(group);
       return writer === undefined || writer.repair === null ? [] : writer;

@@ -5,16 +5,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   FAULTS,
+  isOwnPosition,
   publicText,
   STILL_MS_MAX,
   type Archive,
   type ArchiveCluster,
-  type Report,
+  type ArchiveState,
+  type NodeReport,
 } from '../../archiver/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { jobOff, type JobReport } from '../base/job.ts';
 import type { ArchiveErasure } from '../contexts/index.ts';
-import type { ArchivePeers, ArchiveState, NodeReport } from './archive-peers.ts';
+import type { ArchivePeers } from './archive-peers.ts';
 
 export interface ArchiveStatus {
   /** The worst of the nodes that have answered. */
@@ -27,6 +29,7 @@ export interface ArchiveStatus {
 const MESSAGES: Record<ArchiveState, string> = {
   ...FAULTS,
   unreachable: 'Postgres does not answer, or takes no writes',
+  failing: 'Postgres answers, but archiving fails',
   repairing: 'the nodes are writing again what the archive lacks. Nobody has to act',
   starting: 'a node waits until most nodes have seen its database',
   ok: 'the nodes write to it',
@@ -107,15 +110,16 @@ export class ArchiveControl {
 
   /** Makes this node's database the archive. Resolves once its repair has begun. Throws ApiError. */
   async adopt(): Promise<void> {
-    const { archive } = this.#options;
+    const { archive, cluster } = this.#options;
     if (archive === null)
       throw conflict('The archive is off on this node. Start every node with its variables first.');
     await this.#options.commandFormat();
-    const { state, verdict, reason } = await this.#report();
+    const { state, verdict, position, reason } = await this.#report();
     if (verdict === 'unreachable') throw unavailable(reason ?? 'no quorum');
     if (state === 'differs') throw conflict(`This database cannot be adopted: ${FAULTS.differs}.`);
+    const isUnknown = position !== null && !isOwnPosition(cluster.record(), position);
     try {
-      if (verdict === 'ahead' || verdict === 'foreign') await assertUnused(archive);
+      if (verdict === 'ahead' || verdict === 'foreign' || isUnknown) await assertUnused(archive);
       if (!(await archive.keeper.adopt())) throw unavailable('the cluster was busy. Retry');
       await untilTakenUp(archive);
     } catch (error) {
@@ -143,25 +147,9 @@ export class ArchiveControl {
   /** From a new look at this node's database. */
   async #report(): Promise<NodeReport> {
     const { archive, cluster } = this.#options;
-    if (archive === null) {
-      const ifKnown = (await cluster.catchUp()) ? 'none' : 'starting';
-      return { verdict: 'off', position: null, state: this.isUnusable ? 'off' : ifKnown };
-    }
-    const { watch } = archive;
-    const unknown: Report = { verdict: 'unreachable', position: null };
-    try {
-      const seen = await watch.observe();
-      if (seen === null) return { ...unknown, state: 'starting' };
-      const { verdict, positions } = seen;
-      const { writeFailure: reason } = archive.watchLoop;
-      if (watch.fault === null && reason !== null)
-        return { verdict, position: positions.cluster, state: 'unreachable', reason };
-      const working = watch.mayWrite ? 'ok' : 'starting';
-      const state = watch.fault ?? (watch.isRepairing ? 'repairing' : working);
-      return { verdict, position: positions.cluster, state };
-    } catch (error) {
-      return { ...unknown, state: 'unreachable', reason: publicText(error) };
-    }
+    if (archive !== null) return archive.report();
+    const ifKnown = (await cluster.catchUp()) ? 'none' : 'starting';
+    return { verdict: 'off', position: null, state: this.isUnusable ? 'off' : ifKnown };
   }
 }
 

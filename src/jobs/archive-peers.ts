@@ -1,18 +1,9 @@
 /** Asks the other members what their databases have, and answers their questions. */
-import type { AckedGroup, Fault, Report } from '../../archiver/index.ts';
+import type { AckedGroup, NodeReport } from '../../archiver/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 
 /** Above the time in which a node gives up on its Postgres. */
 const ANSWER_MS = 6000;
-
-/** `none`: the cluster has no archive. `starting`: this node waits for its first confirmation. */
-export type ArchiveState = 'none' | 'ok' | 'starting' | 'unreachable' | 'repairing' | Fault;
-
-export interface NodeReport extends Report {
-  readonly state: ArchiveState;
-  /** Why Postgres is unreachable. */
-  readonly reason?: string;
-}
 
 export interface ArchivePeersOptions {
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;

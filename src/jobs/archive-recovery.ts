@@ -11,6 +11,7 @@ import {
   surveySurplus,
   withTables,
   type ArchiveNode,
+  type ArchiveState,
   type Findings,
   type Queryable,
   type SurplusNode,
@@ -25,7 +26,6 @@ import { readGroups, readHostedGroups, type GroupRouter } from '../catalog/index
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import type { ArchiveControl, ArchiveStatus } from './archive-control.ts';
-import type { ArchiveState } from './archive-peers.ts';
 
 /** Contexts in one step. */
 const HEADERS = 500;
@@ -39,6 +39,7 @@ const STEP_MS = 25_000;
 /** The database that a node in each state has. Null: its state does not tell. */
 const DATABASES: Readonly<Record<ArchiveState | 'unknown', string | null>> = {
   ok: 'own',
+  failing: 'own',
   repairing: 'own',
   behind: 'own',
   ahead: 'own',

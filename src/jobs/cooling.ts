@@ -15,7 +15,6 @@ import {
   type StoredImage,
 } from '../../archiver/index.ts';
 import { groupOf } from '../base/context-id.ts';
-import { inTurns } from '../base/in-turns.ts';
 import { Job, type JobLog } from '../base/job.ts';
 import type { ClusterNode } from '../cluster/index.ts';
 import {
@@ -49,7 +48,7 @@ const WAITING_ROWS_MAX = 500_000;
 /** Pause before a context whose image the archive did not take is tried again. */
 const REFUSED_MS = 5000;
 const REFUSED =
-  "the archive lacks messages that it has acknowledged, so their conversations stay on the nodes. 'fastpaca archive adopt' writes them again";
+  'Postgres does not take some conversations, so they cannot become cold. Look for a session that locks rows of the table contexts';
 
 type SizedKey = ImageKey & { readonly bytes: number };
 
@@ -61,7 +60,10 @@ interface Waiting extends StoredImage {
 export interface CoolingOptions {
   readonly storage: Pick<Storage, 'get' | 'allRows' | 'markDiverged'>;
   readonly router: Pick<Router, 'propose' | 'hasFormat'>;
-  readonly images: Pick<Archive['images'], 'store' | 'writableGroups' | 'deleteOutdated'>;
+  readonly images: Pick<
+    Archive['images'],
+    'store' | 'intact' | 'writableGroups' | 'deleteOutdated'
+  >;
   /** Throws unless Postgres answers, and has this cluster's archive. Needs no quorum. */
   readonly checkArchive: () => Promise<void>;
   readonly thaws: Thaws;
@@ -190,9 +192,8 @@ export class Cooling {
       this.#count(keys, 1);
     }
     for (const { context, image } of begun.filter((each) => !this.#waiting.has(each.context))) {
-      const isUnchanged = hasImage(headerOf(storage, groupOf(context), context), image);
       const refusal = { at: performance.now(), isRepeated: this.#refused.has(context) };
-      if (isUnchanged) this.#refused.set(context, refusal);
+      if (this.#isCurrent({ context, image })) this.#refused.set(context, refusal);
     }
   }
 
@@ -206,15 +207,21 @@ export class Cooling {
       this.#waiting.delete(waiting.context);
       this.#count(waiting.keys, -1);
     }
-    await inTurns(settled, BATCH_CONTEXTS, (waiting) => this.#release(waiting));
+    for (let at = 0; at < settled.length && !this.job.isClosed; at += BATCH_CONTEXTS) {
+      const some = settled.slice(at, at + BATCH_CONTEXTS).filter((each) => this.#isCurrent(each));
+      const intact = await this.#options.images.intact(some);
+      await Promise.all(intact.map((waiting) => this.#release(waiting)));
+    }
     return settled.length > 0;
+  }
+
+  /** False if the context has changed since its image was begun. */
+  #isCurrent({ context, image }: Pick<ImageName, 'context' | 'image'>): boolean {
+    return hasImage(headerOf(this.#options.storage, groupOf(context), context), image);
   }
 
   async #release({ written, keys, ...name }: Waiting): Promise<void> {
     const { writer, position } = written;
-    const { context, image } = name;
-    const header = headerOf(this.#options.storage, writer.group, context);
-    if (this.job.isClosed || !hasImage(header, image)) return;
     const hasBegun = await writer.propose({ type: 'cool', ...name, ...stepOf(keys, 0), position });
     if (hasBegun && keys.length > IMAGE_STEP_ROWS_MAX)
       await this.#sweep(name, keys.slice(IMAGE_STEP_ROWS_MAX));
@@ -242,7 +249,7 @@ export class Cooling {
   ): AsyncGenerator<ImageRow> {
     const { storage } = this.#options;
     const group = groupOf(context);
-    const isUnchanged = () => hasImage(headerOf(storage, group, context), image);
+    const isUnchanged = () => this.#isCurrent({ context, image });
     // Also if a new, empty replica has taken the place of the one that began the image.
     if (!isUnchanged()) return;
     const keys: SizedKey[] = [];

@@ -48,7 +48,7 @@ async function mark(acks: readonly ArchiveAck[]): Promise<() => Promise<void>> {
   const writerOf = (group: number): GroupWriter => new GroupWriter(parts, { group, term: groups.termLed(group) ?? 0, position: NO_POSITION, repair: null });
   const backlog = source();
   await backlog.ack(acks, new Map(groups.groups().map((group) => [group, writerOf(group)])));
-  return () => backlog.trim(() => false);
+  return () => backlog.trim({ missing: { among: async () => new Set() }, isClosed: () => false });
 }
 
 async function markAndTrim(acks: readonly ArchiveAck[]): Promise<void> {

@@ -1,12 +1,14 @@
 /**
  * The protocol of positions in a seeded simulation (model/): clients write, and nodes flush, trim,
- * cool and erase, while Postgres rolls back, forks or vanishes and nodes crash between any two steps.
+ * cool and erase, while Postgres rolls back, loses rows, forks or vanishes, and nodes crash between
+ * any two steps.
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ROUNDS, SEED } from '../support/seed.ts';
 import { GRACE_MS, ModelCluster, type Mutation } from './model/cluster.ts';
 import { Database } from './model/postgres.ts';
+import { Scheduler } from './model/scheduler.ts';
 
 const PLAY_MS = 40_000;
 const seeds = (count: number): number[] =>
@@ -85,6 +87,49 @@ test('nothing is lost while one node reaches a fork of the database', async () =
     for (const alarm of cluster.alarms) alarms.add(alarm);
   }
   assert.ok(alarms.has('differs'));
+});
+
+test('nothing is lost while one node reaches a logical replica', async () => {
+  for (const seed of seeds(4)) {
+    const cluster = await ModelCluster.start(seed);
+    const { scheduler, database, clients } = cluster;
+    await cluster.play(PLAY_MS / 4, () => cluster.shake());
+    cluster.astray = { node: scheduler.below(3), database: database.subscribe() };
+    await cluster.play(PLAY_MS, () => cluster.shake());
+    assert.deepEqual(clients.losses(database.tables), [], `seed ${seed}`);
+    assert.deepEqual(await cluster.heal(), [], `seed ${seed}`);
+  }
+});
+
+test('rows that Postgres loses are written again before the nodes delete theirs', async () => {
+  let missing = 0;
+  for (const seed of seeds(8)) {
+    const cluster = await ModelCluster.start(seed);
+    const { scheduler, database, clients } = cluster;
+    await cluster.play(PLAY_MS, () => {
+      cluster.shake();
+      if (scheduler.chance(0.01)) cluster.loseRow();
+      if (scheduler.chance(0.001)) database.rollBack(scheduler.now - scheduler.below(GRACE_MS));
+    });
+    assert.deepEqual(clients.losses(database.tables), [], `seed ${seed}`);
+    assert.deepEqual([...(await cluster.heal()), ...cluster.alarms], [], `seed ${seed}`);
+    missing += cluster.counts.missing;
+  }
+  assert.ok(missing >= 10, `${missing} found`);
+});
+
+test('a rollback to before the first position needs no operator', async () => {
+  for (const seed of seeds(3)) {
+    const cluster = new ModelCluster(new Scheduler(seed));
+    const { scheduler, database } = cluster;
+    while (database.tables.positions.owner === null) await cluster.play(1, () => undefined);
+    const claimedAt = scheduler.now;
+    await cluster.play(GRACE_MS, () => undefined);
+    assert.notEqual(cluster.volumes.record?.confirmed ?? null, null, `seed ${seed}`);
+    database.rollBack(claimedAt);
+    assert.equal(database.tables.positions.cluster, null);
+    assert.deepEqual([...(await cluster.heal()), ...cluster.alarms], [], `seed ${seed}`);
+  }
 });
 
 test('the nodes move to a faithful copy one by one, however long that takes', async () => {

@@ -19,7 +19,8 @@ const EXPECTED: Expected = {
   owner: 'us',
   hasHadArchive: true,
   confirmedStep: 9,
-  groups: [0, 1].map((group) => ({ group, released, newestImage: 3 })),
+  groups: [0, 1].map((group) => ({ group, released })),
+  newestImageOf: () => 3,
   record: {
     runs: [
       { id: 'old', lastStep: 2 },
@@ -30,6 +31,10 @@ const EXPECTED: Expected = {
 };
 const LOST = { groups: [stored(5), stored(4)] };
 const UNCONFIRMED = { confirmedStep: 0 };
+const FULL_RECORD = {
+  runs: Array.from({ length: 64 }, (_, i) => ({ id: `run-${i}`, lastStep: 10 + i })),
+  confirmed: null,
+};
 
 const CASES: [string, Verdict, Partial<Positions>, Partial<Expected>?][] = [
   ['the confirmed step', 'current', {}],
@@ -47,7 +52,11 @@ const CASES: [string, Verdict, Partial<Positions>, Partial<Expected>?][] = [
   ['an adoption', 'accepted', { ...at(11), acceptance: 'adoption', adoptedBy: 'a' }],
   ['an adoption by another copy', 'ahead', { acceptance: 'adoption', adoptedBy: 'b' }],
   ['an adoption without a record', 'ahead', { acceptance: 'adoption' }, { record: null }],
-  ['no position after the first was confirmed', 'behind', { cluster: null }, { confirmedStep: 1 }],
+  ['a run that the record has dropped', 'behind', at(9, 'b'), { record: FULL_RECORD }],
+  ['a recent run that a full record lacks', 'ahead', at(10, 'b'), { record: FULL_RECORD }],
+  ['no position, just after the first', 'rolled_back', { cluster: null }],
+  ['no position, long after the first', 'behind', { cluster: null }, { confirmedStep: 1001 }],
+  ['no position, and an older image', 'behind', { cluster: null, newestImages: [3, 2] }],
   ['all images, before positions', 'current', { cluster: null }, UNCONFIRMED],
   ['an older image', 'behind', { cluster: null, newestImages: [3, 2] }, UNCONFIRMED],
   ['no image of a group', 'behind', { cluster: null, newestImages: [3] }, UNCONFIRMED],
@@ -65,6 +74,7 @@ test('only a repair from a reset position excuses a loss', () => {
     groups.map((group) => lacks(group, released)),
     [true, true, false, false],
   );
+  assert.equal(lacks({ ...stored(0), repair: 'rewrite' }, released), true);
 });
 
 test('the states that heal without an operator are no faults', () => {

@@ -170,12 +170,17 @@ test('nothing leaves after a rollback, until the operator accepts the loss', asy
   assert.match((await read('damaged')).text, /A secret/);
 });
 
-test('a conversation whose rows were deleted in SQL stays on the node, and the job says so', async () => {
+test('rows that were deleted in SQL are written again before their conversation leaves', async () => {
   await node.restart('SIGTERM', { FASTPACA_COLD_AFTER_MS: '0' });
-  await say('deleted');
-  await until('the flush', async () => (await api('/contexts/deleted')).json['archived_seq'] === 1);
-  await postgres.query(`DELETE FROM contexts WHERE id = 'deleted'`);
+  const ids = ['no-row', 'no-messages'];
+  for (const id of ids) {
+    await say(id);
+    await until('the flush', async () => (await api(`/contexts/${id}`)).json['archived_seq'] === 1);
+  }
+  await postgres.query(`DELETE FROM contexts WHERE id = 'no-row'`);
+  await postgres.query('DELETE FROM messages WHERE context_id = ANY($1)', [ids]);
   await node.restart('SIGTERM');
-  await jobSays(/the archive lacks messages/);
-  assert.deepEqual(await imagesOf('deleted'), []);
+  const archived = 'SELECT FROM messages JOIN contexts c ON c.id = context_id WHERE c.id = ANY($1)';
+  await until('the rows', async () => (await postgres.query(archived, [ids])).length === 2);
+  await until('the image', async () => (await imagesOf('no-row')).length > 0);
 });

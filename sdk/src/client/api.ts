@@ -468,12 +468,12 @@ export interface components {
             }[];
         };
         ArchiveStatus: {
-            state: "none" | "ok" | "starting" | "unreachable" | "repairing" | "behind" | "ahead" | "empty" | "foreign" | "differs" | "off";
+            state: "none" | "ok" | "starting" | "unreachable" | "failing" | "repairing" | "behind" | "ahead" | "empty" | "foreign" | "differs" | "off";
             /** The cause and the remedy. */
             message: string;
             nodes: {
                 node: string;
-                state: "none" | "ok" | "starting" | "unreachable" | "repairing" | "behind" | "ahead" | "empty" | "foreign" | "differs" | "off" | "unknown";
+                state: "none" | "ok" | "starting" | "unreachable" | "failing" | "repairing" | "behind" | "ahead" | "empty" | "foreign" | "differs" | "off" | "unknown";
             }[];
         };
         ArchiveSurvey: {

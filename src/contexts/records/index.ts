@@ -8,6 +8,7 @@ export {
   hasTrimmable,
   isPending,
   isTrimmed,
+  TRIM_ROWS_MAX,
   trimmedBy,
   trimmedRanges,
   unarchivedHeader,

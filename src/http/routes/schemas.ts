@@ -21,7 +21,7 @@ const countOrNull = { type: ['integer', 'null'], minimum: 0 } as const;
 export const anyObject = { type: 'object', additionalProperties: true } as const;
 export const instant = { type: 'string', format: 'date-time', description: 'RFC 3339, UTC, milliseconds.' } as const;
 
-export const ARCHIVE_STATES = ['none', 'ok', 'starting', 'unreachable', 'repairing', 'behind', 'ahead', 'empty', 'foreign', 'differs', 'off'] as const;
+export const ARCHIVE_STATES = ['none', 'ok', 'starting', 'unreachable', 'failing', 'repairing', 'behind', 'ahead', 'empty', 'foreign', 'differs', 'off'] as const;
 
 export function ref(name: string): { readonly $ref: string } {
   return { $ref: `${name}#` };

@@ -1,4 +1,5 @@
 /** Three simulated nodes, their database, and the faults of both. */
+import type { ArchiveState } from '../../../archiver/index.ts';
 import { Clients, GROUPS } from './clients.ts';
 import { ModelNode } from './node.ts';
 import { Database } from './postgres.ts';
@@ -25,7 +26,7 @@ export class ModelCluster {
   lostAnswers = 0;
   /** Faults that a node has reported at any step. */
   readonly alarms = new Set<string>();
-  readonly counts = { rollbacks: 0, cold: 0, trimmed: 0 };
+  readonly counts = { rollbacks: 0, missing: 0, cold: 0, trimmed: 0 };
   readonly #mutation: Mutation;
   readonly #nodes: (ModelNode | null)[] = NODES.map(() => null);
   readonly #errors: unknown[] = [];
@@ -78,7 +79,7 @@ export class ModelCluster {
   /** Ends all faults, and returns how the archive still differs from what the clients know. */
   async heal(orElse: () => boolean = () => false): Promise<string[]> {
     this.lostAnswers = 0;
-    this.database.isDown = false;
+    Object.assign(this.database, { isDown: false, isReadOnly: false, isLocked: false });
     this.astray = null;
     this.startAll();
     const differences = (): string[] => this.clients.differences(this.database.tables);
@@ -98,6 +99,34 @@ export class ModelCluster {
     if (scheduler.chance(0.0003)) this.crashAll();
     if (scheduler.chance(0.003)) this.#elect(scheduler.pick(GROUPS));
     if (scheduler.chance(0.001)) database.isDown = true;
+  }
+
+  /**
+   * Postgres loses a message, its last edit or an image, behind the positions' back. Once the nodes
+   * have counted a row, it may be the last copy at any moment.
+   */
+  loseRow(): void {
+    const { scheduler, database } = this;
+    const { messages, images } = database.tables;
+    const keys = [...messages.keys(), ...images.keys()].filter((key) => !database.counted.has(key));
+    if (keys.length === 0) return;
+    const key = scheduler.pick(keys);
+    database.alter(scheduler.now, (tables) => {
+      const hasEdit =
+        (messages.get(key)?.editedVersion ?? 0) > 0 && messages.get(key)?.parts !== '';
+      if (hasEdit) tables.messages.set(key, { parts: 'before the edit', editedVersion: 0 });
+      else tables.messages.delete(key);
+      tables.images.delete(key);
+    });
+  }
+
+  /** What each running node answers to `fastpaca archive status`. */
+  async status(): Promise<ArchiveState[]> {
+    const nodes = this.#nodes.filter((node) => node !== null);
+    const states: ArchiveState[] = [];
+    for (const node of nodes) void node.report().then(({ state }) => states.push(state));
+    await this.scheduler.run(this.#steps(() => states.length === nodes.length));
+    return states;
   }
 
   /** As an operator does it, who repeats a command that fails. */
@@ -163,6 +192,7 @@ export class ModelCluster {
       losesAnswer: () => scheduler.chance(this.lostAnswers),
       imageRows: clients.imageRows,
       onRollback: () => this.counts.rollbacks++,
+      onMissing: () => this.counts.missing++,
       onError: (error) => this.#errors.push(error),
     });
     const isLed = (group: number): boolean =>

@@ -1,15 +1,19 @@
 /**
- * One run of a node in the simulation. Its watch, keeper, writers, backlog, trims and cooling are
- * the real ones. The loops around them follow those of the archiver, with the model for SQL.
+ * One run of a node in the simulation. Its watch, keeper, witnesses, writers, backlog, trims, counts,
+ * cooling and report are the real ones. The loops around them follow those of the archiver, with
+ * the model for SQL.
  */
 import { splitRow } from '../../../archiver/archived-rows.ts';
 import { Backlog, type ArchiveNode, type ContextSlice } from '../../../archiver/backlog.ts';
-import type { ImageRow, NewImage, StoredImage } from '../../../archiver/index.ts';
+import type { ImageName, ImageRow, NewImage, StoredImage } from '../../../archiver/index.ts';
 import type { GroupWriter } from '../../../archiver/positions/group-writer.ts';
 import { Keeper } from '../../../archiver/positions/keeper.ts';
+import { reportOf, type ArchiveState } from '../../../archiver/positions/node-report.ts';
 import { StaleProof, type ArchiveCluster, type Report } from '../../../archiver/positions/ports.ts';
 import { Watch } from '../../../archiver/positions/watch.ts';
+import { Witnesses } from '../../../archiver/positions/witnesses.ts';
 import { Writers } from '../../../archiver/positions/writers.ts';
+import { MissingRows } from '../../../archiver/repair/missing-rows.ts';
 import { groupOf } from '../../../src/base/context-id.ts';
 import {
   archiveErasure,
@@ -25,7 +29,7 @@ import {
 import { Cooling } from '../../../src/jobs/cooling.ts';
 import { policyText, renderMessage } from '../../../src/queries/index.ts';
 import { KeptLog } from '../../support/memory-archive.ts';
-import { erase, modelStore, PostgresDown, writeSlice } from './postgres.ts';
+import { erase, hasRange, modelStore, PostgresDown, writeSlice } from './postgres.ts';
 import type { Database, Tables } from './postgres.ts';
 import type { Volumes } from './raft.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -47,6 +51,7 @@ export interface Site {
   /** The rows of an image, by `context image`. */
   readonly imageRows: Map<string, readonly ImageRow[]>;
   readonly onRollback: () => void;
+  readonly onMissing: () => void;
   readonly onError: (error: unknown) => void;
 }
 
@@ -59,6 +64,9 @@ export class ModelNode {
   readonly #site: Site;
   readonly #writers: Writers<Tables>;
   readonly #backlog: Backlog;
+  readonly #missing: MissingRows;
+  /** Of the last round of each loop. */
+  readonly #failures: Record<'position' | 'job', string | null> = { position: null, job: null };
   /** This replica lags until it catches up. */
   #record: Volumes['record'];
 
@@ -76,17 +84,23 @@ export class ModelNode {
     this.#backlog = new Backlog(node);
     const randomId = (): string => `run-${scheduler.below(2 ** 30)}`;
     this.keeper = new Keeper({ store, cluster, watch, stillMs: STILL_MS, now, randomId });
+    const witnesses = new Witnesses({ cluster, watch, graceMs });
+    const missing = this.#missingRows(node);
+    this.#missing = missing;
     const cooling = this.#cooling();
-    void this.#repeat(() => this.keeper.round());
-    void this.#repeat(() => this.#flush());
+    void this.#repeat(() => this.keeper.round().then(() => witnesses.round()), 'position');
+    void this.#repeat(() => this.#flush(), 'job');
     void this.#repeat(() => this.#eraseListed());
-    void this.#repeat(() => this.#backlog.trim(() => false));
+    void this.#repeat(() => this.#backlog.trim({ missing, isClosed: () => false }));
     void this.#repeat(() => cooling.pass());
   }
 
-  async report(): Promise<Report | null> {
-    const seen = await this.watch.observe().catch(() => null);
-    return { verdict: seen?.verdict ?? 'unreachable', position: seen?.positions.cluster ?? null };
+  report(): Promise<Report & { readonly state: ArchiveState }> {
+    return reportOf(this.watch, () => ({
+      positionFailure: this.#failures.position,
+      jobFailure: this.#failures.job,
+      hasMissingRows: this.#missing.areDue,
+    }));
   }
 
   /** Steps down where another node leads. */
@@ -96,13 +110,15 @@ export class ModelNode {
     }
   }
 
-  async #repeat(work: () => Promise<unknown>): Promise<void> {
+  async #repeat(work: () => Promise<unknown>, name?: 'position' | 'job'): Promise<void> {
     for (;;) {
       await this.#pause(TICK_MS);
+      let failure: string | null = null;
       await work().catch((error: unknown) => {
-        const isExpected = error instanceof StaleProof || error instanceof PostgresDown;
-        if (!isExpected) this.#site.onError(error);
+        if (error instanceof PostgresDown) failure = 'Postgres has refused';
+        else if (!(error instanceof StaleProof)) this.#site.onError(error);
       });
+      if (name !== undefined) this.#failures[name] = failure;
     }
   }
 
@@ -193,6 +209,7 @@ export class ModelNode {
       const writer = this.#writers.of(group);
       if (writer?.repair) await this.#repair(writer);
     }
+    await Array.fromAsync(this.#missing.writeAgain());
     const writers = this.#writers.ready();
     for await (const { context } of this.#backlog.pending(writers)) {
       const writer = writers.get(groupOf(context));
@@ -201,7 +218,10 @@ export class ModelNode {
       for (let start: ContextSlice['next'] = { fromSeq: 1, afterVersion: 0 }; start !== null;) {
         const slice = await this.#backlog.read(context, { ...start, countMax: 3, bytesMax: 1e6 });
         if (slice === null) break;
-        await this.#writers.transact([writer], async (tables) => writeSlice(tables, slice));
+        await this.#writers.transact([writer], async (tables) => {
+          if (this.#site.database().isLocked) throw new PostgresDown();
+          writeSlice(tables, slice);
+        });
         const { version, configRevision } = slice.state;
         const upto = slice.messages.at(-1)?.seq ?? 0;
         await this.#backlog.ack([{ context, upto, version, configRevision }], writers);
@@ -245,19 +265,39 @@ export class ModelNode {
   /** As archiver/repair: all that the nodes have, context by context. */
   async #repair(writer: GroupWriter): Promise<void> {
     const group = this.#site.volumes.group(writer.group);
-    for (const context of group.listed('header')) {
-      const archivedSeq = group.rows.header(context)?.archivedSeq ?? 0;
-      const messages = group
-        .rowsOf(context, ['message'])
-        .filter(({ key }) => Number(key) <= archivedSeq)
-        .map(({ key, value }) => splitRow(Number(key), value, renderMessage));
-      const erasures = this.#erasuresOf(context);
-      await this.#writers.transact([writer], async (tables) => {
-        writeSlice(tables, { context, messages });
-        for (const erasure of erasures) erase(tables, erasure);
-      });
-    }
+    for (const context of group.listed('header')) await this.#rewrite(context, writer);
     await this.#writers.transact([writer], async () => undefined, null);
+  }
+
+  async #rewrite(context: string, writer: GroupWriter): Promise<void> {
+    const group = this.#site.volumes.group(writer.group);
+    const archivedSeq = group.rows.header(context)?.archivedSeq ?? 0;
+    const messages = group
+      .rowsOf(context, ['message'])
+      .filter(({ key }) => Number(key) <= archivedSeq)
+      .map(({ key, value }) => splitRow(Number(key), value, renderMessage));
+    const erasures = this.#erasuresOf(context);
+    await this.#writers.transact([writer], async (tables) => {
+      writeSlice(tables, { context, messages });
+      for (const erasure of erasures) erase(tables, erasure);
+    });
+  }
+
+  #missingRows({ rowsOf }: ArchiveNode): MissingRows {
+    const { database, onMissing } = this.#site;
+    const rewrite = this.#rewrite.bind(this);
+    return new MissingRows({
+      rowsOf,
+      writers: this.#writers,
+      count: (ranges) =>
+        this.#writers.transact([], async () =>
+          ranges.filter((range) => !hasRange(database(), range)).map(({ context }) => context),
+        ),
+      async *rewrite(context, writer) {
+        yield await rewrite(context, writer);
+      },
+      onFound: onMissing,
+    });
   }
 
   #cooling(): Cooling {
@@ -278,6 +318,7 @@ export class ModelNode {
           for (const context of contexts) stored.push(...(await this.#storeImage(context, begin)));
           return stored;
         },
+        intact: (names) => this.#intact(names),
         deleteOutdated: async () => undefined,
       },
       checkArchive: async () => undefined,
@@ -294,6 +335,22 @@ export class ModelNode {
       now: () => scheduler.now,
       logger: new KeptLog(),
     });
+  }
+
+  async #intact<Name extends ImageName>(names: readonly Name[]): Promise<Name[]> {
+    const { volumes, database } = this.#site;
+    const staying = await this.#missing.among(
+      names.map(({ context }) => {
+        const upto = volumes.group(groupOf(context)).rows.header(context)?.lastSeq ?? 0;
+        return { context, upto };
+      }),
+    );
+    return this.#writers.transact([], async ({ images }) =>
+      names.filter(({ context, image }) => {
+        database().counted.add(`${context} ${image}`);
+        return images.has(`${context} ${image}`) && !staying.has(context);
+      }),
+    );
   }
 
   async #storeImage(context: string, begin: (context: string) => Promise<NewImage | null>) {

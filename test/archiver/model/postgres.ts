@@ -7,6 +7,7 @@ import {
   type Proof,
 } from '../../../archiver/positions/ports.ts';
 import { isSamePosition } from '../../../archiver/positions/record.ts';
+import type { MessageRange } from '../../../archiver/repair/counts.ts';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { precedes, type ArchiveErasure } from '../../../src/contexts/index.ts';
 
@@ -39,10 +40,44 @@ function emptyTables(): Tables {
   return { positions, messages: new Map(), images: new Map(), purged: new Set() };
 }
 
+function copyOf({ positions, messages, images, purged }: Tables): Tables {
+  return {
+    positions,
+    messages: new Map(messages),
+    images: new Map(images),
+    purged: new Set(purged),
+  };
+}
+
+/** Applies the rows that a commit has changed to a subscriber's tables. */
+function replicate(before: Tables, after: Tables, own: Tables): void {
+  const groups = after.positions.groups.map((stored, group) =>
+    stored === before.positions.groups[group] ? (own.positions.groups[group] ?? stored) : stored,
+  );
+  own.positions = { ...after.positions, groups };
+  replicateRows(before.messages, after.messages, own.messages);
+  replicateRows(before.images, after.images, own.images);
+  for (const context of after.purged) own.purged.add(context);
+}
+
+function replicateRows<Row>(
+  before: Map<string, Row>,
+  after: Map<string, Row>,
+  own: Map<string, Row>,
+): void {
+  for (const key of before.keys()) if (!after.has(key)) own.delete(key);
+  for (const [key, row] of after) if (row !== before.get(key)) own.set(key, row);
+}
+
 export class Database {
   isDown = false;
   isReadOnly = false;
+  /** Somebody holds a lock on the table of messages. */
+  isLocked = false;
+  /** Keys of the messages and images that a node has counted, and may now delete. */
+  readonly counted = new Set<string>();
   #history = [{ at: 0, tables: emptyTables() }];
+  #subscriber: Database | null = null;
 
   get tables(): Tables {
     return this.#history.at(-1)?.tables ?? emptyTables();
@@ -51,16 +86,25 @@ export class Database {
   /** Commits nothing if `change` throws. */
   async commit<T>(at: number, change: (tables: Tables) => T | Promise<T>): Promise<T> {
     if (this.isReadOnly) throw new PostgresDown();
-    const { positions, messages, images, purged } = this.tables;
-    const tables = {
-      positions,
-      messages: new Map(messages),
-      images: new Map(images),
-      purged: new Set(purged),
-    };
+    const before = this.tables;
+    const tables = copyOf(before);
     const result = await change(tables);
     this.#history.push({ at, tables });
+    this.#subscriber?.alter(at, (own) => replicate(before, tables, own));
     return result;
+  }
+
+  /** A commit of another session. */
+  alter(at: number, change: (tables: Tables) => void): void {
+    const tables = copyOf(this.tables);
+    change(tables);
+    this.#history.push({ at, tables });
+  }
+
+  /** A logical replica, which gets all later changes, and takes writes of its own too. */
+  subscribe(): Database {
+    this.#subscriber = this.fork();
+    return this.#subscriber;
   }
 
   /** Loses the commits after this time. */
@@ -102,13 +146,16 @@ export function modelStore(connection: Connection): PositionStore<Tables> {
         tables.positions = { ...tables.positions, owner, acceptance: 'adoption', adoptedBy };
       }),
     checkWritable: () => write(() => undefined),
-    move: (from, cluster) =>
+    move: (from, cluster, needsRewrite) =>
       write((tables) => {
         const { owner, cluster: stored, adoptedBy } = tables.positions;
         if (owner !== from.owner || adoptedBy !== from.adoptedBy) return false;
         if (!isSamePosition(stored, from.cluster)) return false;
         const reset = Array(GROUP_COUNT).fill({ term: 0, count: 0, repair: 'adoption' });
-        const groups = adoptedBy === null ? tables.positions.groups : reset;
+        const kept = tables.positions.groups.map((group) =>
+          needsRewrite ? { ...group, repair: 'rewrite' as const } : group,
+        );
+        const groups = adoptedBy === null ? kept : reset;
         const takenUp = { acceptance: null, adoptedBy: null };
         tables.positions = { ...tables.positions, ...takenUp, cluster, groups };
         return true;
@@ -133,6 +180,14 @@ function holds({ owner, cluster, moves }: Proof, found: Positions): boolean {
     const stored = found.groups[group];
     return stored?.repair === repair.from && !precedes(stored, from) && precedes(stored, to);
   });
+}
+
+export function hasRange(database: Database, range: MessageRange): boolean {
+  const { context, from, end, editedVersion } = range;
+  const keys = Array.from({ length: end - from }, (_, i) => `${context} ${from + i}`);
+  for (const key of keys) database.counted.add(key);
+  const { messages } = database.tables;
+  return keys.every((key) => (messages.get(key)?.editedVersion ?? -1) >= editedVersion);
 }
 
 export function writeSlice(

@@ -1,4 +1,6 @@
 /** Runs the tasks of a simulation one step at a time, in a seeded order and in virtual time. */
+import { mock } from 'node:test';
+import { slices } from '../../../src/base/time-slices.ts';
 import { seededRandom } from '../../raft/sim/clock.ts';
 
 const STEP_MS_MAX = 20;
@@ -36,7 +38,9 @@ export class Scheduler {
    * promise, because the test runner tracks every promise at a high cost.
    */
   run(steps: Iterator<void>): Promise<void> {
-    return new Promise((resolve, reject) => {
+    // The end of a slice depends on real time, and would change the order of the tasks.
+    const endless = mock.getter(slices, 'isOver', () => false);
+    return new Promise<void>((resolve, reject) => {
       const proceed = (): void => {
         try {
           while (!steps.next().done) if (this.#step()) return void setImmediate(proceed);
@@ -46,7 +50,7 @@ export class Scheduler {
         }
       };
       proceed();
-    });
+    }).finally(() => endless.mock.restore());
   }
 
   /** Resumes one task. False if none is due. */
