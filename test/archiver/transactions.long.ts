@@ -80,6 +80,13 @@ test('the position moves only from the one that was read', async (t) => {
   assert.deepEqual([acceptance, groups[0]], [null, { term: 0, count: 0, repair: 'acceptance' }]);
 });
 
+test('a move can make a rewrite due in all groups', async (t) => {
+  const { store } = await openStore(t);
+  assert.equal(await store.move(await store.read('own'), { run: 'run', step: 6 }, true), true);
+  const { groups } = await store.read('own');
+  assert.deepEqual(new Set(groups.map(({ repair }) => repair)), new Set(['rewrite']));
+});
+
 test('a commit waits for a synchronous standby, and is cancelled when it is abandoned', async (t) => {
   const { store, pools, count } = await openStore(t);
   const setStandbys = async (names: string): Promise<void> => {
