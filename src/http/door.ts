@@ -15,8 +15,10 @@ export const WEIGHT_PER_TURN = 8;
 /** Below the time after which released clients send a call again. */
 export const LATE_MS = 500;
 export const BURST_MS = 5000;
-/** An overload ends after this time without a late call. Shorter lulls occur by chance. */
-const CALM_MS = 2000;
+/** Short lulls occur by chance, so they end an overload only once they add up to this time. */
+const CALM_MS = 1500;
+/** Lateness takes back this share of its time from the lulls, so regular lulls always add up. */
+const RELAPSE_SHARE = 1 / 4;
 /** Interval at which held lanes are checked. */
 const POLL_MS = 2;
 
@@ -57,8 +59,8 @@ class Lane {
   readonly #clients = new Map<string, Set<Waiter>>();
   /** The oldest first. */
   readonly #refusable = new Set<Waiter>();
-  /** The latest period in which calls were late without a break. */
-  readonly #late = { since: 0, until: -1 };
+  /** The latest period in which calls were late, and the lulls that count against its overload. */
+  readonly #late = { since: 0, until: -1, calmMs: 0 };
 
   get isEmpty(): boolean {
     return this.#clients.size === 0;
@@ -84,13 +86,24 @@ class Lane {
   refuseLate(now: number): void {
     for (const waiter of this.#refusable) {
       if (now - waiter.since < LATE_MS) return;
-      const lullMs = waiter.since - this.#late.until;
-      if (lullMs > (this.#wasOverload ? CALM_MS : 0)) this.#late.since = waiter.since;
-      this.#late.until = now;
+      this.#noteLate(waiter.since, now);
       if (!this.#wasOverload) return;
       this.#remove(waiter);
       waiter.call.refuse();
     }
+  }
+
+  #noteLate(since: number, now: number): void {
+    const late = this.#late;
+    const lullMs = Math.max(0, since - late.until);
+    const lateMs = now - Math.max(since, late.until);
+    late.calmMs += lullMs;
+    if (late.calmMs > (this.#wasOverload ? CALM_MS : 0)) {
+      late.since = since;
+      late.calmMs = 0;
+    }
+    late.calmMs = Math.max(0, late.calmMs - RELAPSE_SHARE * lateMs);
+    late.until = now;
   }
 
   get #wasOverload(): boolean {

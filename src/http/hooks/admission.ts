@@ -37,7 +37,7 @@ export function admitCalls(api: FastifyInstance, options: Options): void {
     { outcome: 'not_applied' },
   );
   api.addHook('preHandler', (request, reply, done) => {
-    if (request.call.on === 'cluster') return done();
+    if (request.call.on === 'cluster' || request.call.rights.includes('admin')) return done();
     const { lane, isHeld } = wayOf(request, options);
     door.enter({
       lane,

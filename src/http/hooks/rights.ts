@@ -24,7 +24,7 @@ export interface Call extends CallNeeds {
   readonly hasPages?: true;
   /** Browsers make it without headers, so it takes `?access_token=`. */
   readonly takesQueryToken?: true;
-  /** It stores or stops what a model is paid for, so the door never refuses it. */
+  /** It stores, keeps or stops what a model is paid for, so the door never refuses it. */
   readonly followsModel?: true;
   /** It may create a context. */
   readonly creates?: 'this' | 'another';

@@ -20,7 +20,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, config, clientOf, shares } = deps;
 
   const openDraft = operation({
-    call: { name: 'openDraft', rights: ['append'] },
+    call: { name: 'openDraft', rights: ['append'], followsModel: true },
     summary: 'Open a draft: a message that is stored while it is written',
     description: 'A repeated call with the same id and settings returns the current offset, and renews the ttl.',
     params: CONTEXT,
@@ -36,7 +36,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const listDrafts = operation({
-    call: { name: 'listDrafts', rights: ['read'] },
+    call: { name: 'listDrafts', rights: ['read'], followsModel: true },
     summary: 'List the open drafts of a context, oldest first',
     params: CONTEXT,
     query: CONSISTENCY,
@@ -112,7 +112,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
 
   const deleteDraft = operation({
-    call: { name: 'deleteDraft', rights: ['append'] },
+    call: { name: 'deleteDraft', rights: ['append'], followsModel: true },
     summary: 'End a draft without a message',
     description: 'Can be repeated.',
     params: DRAFT,

@@ -1,7 +1,7 @@
 /** Which routes wait at the door, and the answer of a refused call. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { BURST_MS } from '../../../src/http/door.ts';
+import { BURST_MS, Door, type Arrival } from '../../../src/http/door.ts';
 import { appFor } from '../../support/http-double.ts';
 
 const payload = { message: { role: 'user', content: 'Hello' } };
@@ -36,7 +36,7 @@ test('an overloaded node refuses neither operators nor what a model was paid for
   // By this clock, each call that waits has waited too long.
   let now = 0;
   t.mock.method(performance, 'now', () => (now += BURST_MS));
-  const refusesSome = async (method: 'GET' | 'POST', url: string): Promise<boolean> => {
+  const refusesSome = async (method: 'GET' | 'POST' | 'DELETE', url: string): Promise<boolean> => {
     const call = () => app.inject({ method, url, ...(method === 'POST' && { payload }) });
     const statuses = (await Promise.all(Array.from({ length: 40 }, call))).map((a) => a.statusCode);
     assert.ok(!statuses.includes(404), url);
@@ -47,7 +47,24 @@ test('an overloaded node refuses neither operators nor what a model was paid for
   for (const url of ['/health/ready', '/metrics', '/v1/cluster/jobs']) {
     assert.equal(await refusesSome('GET', url), false, url);
   }
-  for (const path of ['usage', 'compact', 'drafts/d', 'drafts/d/finish', 'drafts/d/stop']) {
+  assert.equal(await refusesSome('DELETE', '/v1/tenants/acme'), false);
+  const ofDraft = ['drafts', 'drafts/d', 'drafts/d/finish', 'drafts/d/stop'];
+  for (const path of ['usage', 'compact', ...ofDraft]) {
     assert.equal(await refusesSome('POST', `/v1/contexts/c/${path}`), false, path);
   }
+  assert.equal(await refusesSome('GET', '/v1/contexts/c/drafts'), false);
+  assert.equal(await refusesSome('DELETE', '/v1/contexts/c/drafts/d'), false);
+});
+
+test('each leader has a lane, and a large body weighs more', async (t) => {
+  const leaders = { self: 'a', leaderOf: (group: number) => `n${group}`, isBusy: () => false };
+  const { app, metrics } = await appFor(t, {}, { leaders });
+  const { mock } = t.mock.method(Door.prototype, 'enter', (call: Arrival) => call.start(3));
+  const large = { message: { role: 'user', content: 'a'.repeat(10_000) } };
+  await app.inject(APPEND);
+  await app.inject({ ...APPEND, url: '/v1/contexts/other/messages', payload: large });
+  const [small, heavy] = mock.calls.map((call) => call.arguments[0]);
+  assert.notEqual(small?.lane, heavy?.lane);
+  assert.deepEqual([small?.weight, heavy?.weight], [1, 3]);
+  assert.match(await metrics.registry.metrics(), /^fastpaca_queue_wait_ms_sum 6$/m);
 });

@@ -96,6 +96,19 @@ test('two seconds after an overload, a burst is served whole again', () => {
   assert.deepEqual(refused, []);
 });
 
+test('regular bursts below the capacity do not keep an overload going', () => {
+  for (const everyMs of [1000, 2000]) {
+    const { send, run, refused } = startNode();
+    run(2 * BURST_MS, 2);
+    for (let burst = 0; burst < 20; burst++) {
+      if (burst === 10) refused.length = 0;
+      send(800);
+      run(everyMs);
+    }
+    assert.deepEqual(refused, [], `every ${everyMs} ms`);
+  }
+});
+
 test('calls that may not be refused outlast an overload', () => {
   const { send, run, waitsOf } = startNode();
   run(2 * BURST_MS, 2);
