@@ -16,6 +16,7 @@ interface Load {
   readonly slow_leader?: number | undefined;
   readonly answer?: 'conflict';
   readonly timeout?: number | undefined;
+  readonly retries?: number | undefined;
 }
 
 const now = () => Date.now() / 1000;
@@ -54,7 +55,8 @@ async function simulate(t: TestContext, load: Load) {
     return Response.json(body, head);
   };
   const baseUrl = [...load.nodes].map((node) => `http://127.0.0.1/${node}`);
-  const client = createClient({ baseUrl, fetch, timeoutMs: load.timeout && 1000 * load.timeout });
+  const timeoutMs = load.timeout && 1000 * load.timeout;
+  const client = createClient({ baseUrl, fetch, timeoutMs, retries: load.retries });
   const chat = client.context('c');
   await chat.info();
   return { client, chat, seen, ages };
@@ -130,6 +132,13 @@ test('a queued call fails after two minutes', async (t) => {
   const calls = times(7900, () => append(chat));
   await play(t, assert.rejects(calls, { code: 'overloaded', outcome: 'not_applied' }));
   assert.equal(Math.round(now()), 120);
+});
+
+test('without retries, a queued call fails at its timeout', async (t) => {
+  const { chat } = await simulate(t, { nodes: 'a', latencies: [1], timeout: 2, retries: 0 });
+  const calls = times(500, () => append(chat));
+  await play(t, assert.rejects(calls, { code: 'overloaded', outcome: 'not_applied' }));
+  assert.equal(Math.round(now()), 2);
 });
 
 test('a compaction passes the queue', async (t) => {

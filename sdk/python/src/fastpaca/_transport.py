@@ -100,7 +100,6 @@ class AttemptFailed(Exception):
 
 class Transport:
     _borrows_pools = False
-    _queues_patiently = True
     _user: str | None = None
     _is_user_optional = False
     """A write that is forbidden under the user's name is sent without it: a JWT already identifies its user."""
@@ -154,7 +153,7 @@ class Transport:
     def without_retries(self, timeout: float) -> Transport:
         """The same nodes, key and pools. Each node is asked once, for at most ``timeout`` seconds."""
         timeout = min(timeout, self._timeout)
-        return self._copy(_timeout=timeout, _queue_timeout=timeout, _queues_patiently=False, _retries=0)
+        return self._copy(_timeout=timeout, _queue_timeout=timeout, _retries=0)
 
     def impatient(self) -> Transport:
         """For calls that readers of a draft wait for: a node that hangs is left soon."""
@@ -272,7 +271,7 @@ class Transport:
     def _admission(self, request: Request) -> Admission:
         limits = self._pools.current(self.net.is_async).limits
         lane = UNLIMITED if request.is_stream else limits.lane_of(request.target)
-        return Admission(self.net, lane, self._queue_timeout, is_patient=self._queues_patiently)
+        return Admission(self.net, lane, self._queue_timeout, is_patient=self._retries != 0)
 
     async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
         started_at = self._first_sent_at or time.monotonic()
