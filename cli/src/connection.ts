@@ -109,7 +109,6 @@ export interface Connection {
   readonly urls: readonly string[];
   /** Empty: none. */
   readonly apiKey: string;
-  /** undefined: that of Node. */
   /** Without one, the client loads undici, which costs most commands more than it saves. */
   readonly fetch?: typeof globalThis.fetch | undefined;
 }

@@ -20,7 +20,7 @@ import {
 import { invalid } from '../base/validation.ts';
 import { timestamp, toJson } from '../queries/index.ts';
 
-/** All that the price of a call depends on. Nodes of the previous release send and expect this form. */
+/** All that the price of a call depends on. Nodes of earlier releases send and expect this form. */
 export interface UnpricedCall {
   readonly call: ModelCall;
   readonly model: string;

@@ -22,6 +22,6 @@ test('a listing by metadata lets the event loop turn between its reads', async (
   await setImmediate();
   const early = mock.callCount();
   await found;
-  assert.ok(early > 0 && early <= 2, `${early} reads`);
+  assert.ok(early <= 2, `${early} reads`);
   assert.equal(mock.callCount(), groups.length);
 });

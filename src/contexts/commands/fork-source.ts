@@ -37,7 +37,7 @@ export interface ForkQuery {
   readonly metadata: Uint8Array | null;
   /** The copy gets an ownership even if the source has none. Needs POSITION_FORMAT. */
   readonly hasOwnership?: boolean;
-  /** The plan has `copiedSeq`. Requests always set it, also for nodes of the previous release. */
+  /** The plan has `copiedSeq`. Requests always set it, also for nodes of earlier releases. */
   readonly isCounted?: boolean;
 }
 
