@@ -4,8 +4,8 @@ import { WaitQueue, type Order } from './wait-queue.ts';
 const PLACES = 64;
 /** A request that waits for a model, a leader or a lost machine must not keep the others out. */
 const LEASE_MS = 1000;
-/** Applies once a later request has succeeded, which shows that the nodes have room. */
-const OVERTAKEN_LEASE_MS = 250;
+/** The lease once a later request has succeeded quickly, which shows that the nodes have room. */
+const LEASE_MS_MIN = 250;
 const TOKENS_MAX = 32;
 const TOKENS_PER_SECOND = 2;
 const TOKENS_PER_SUCCESS = 0.2;
@@ -24,13 +24,19 @@ class Places {
   readonly #taken = new Set<Place>();
   #count = 0;
   #newestSuccess = 0;
+  /** Twice the time of the last success, so that slow nodes get no more requests than there are places. */
+  #overtakenLeaseMs = LEASE_MS;
 
   constructor(order: Order) {
     this.queue = new WaitQueue(() => this.#take(), order);
   }
 
   release(place: Place, hasSucceeded: boolean): void {
-    if (hasSucceeded) this.#newestSuccess = Math.max(this.#newestSuccess, place.number);
+    if (hasSucceeded) {
+      const tookMs = performance.now() - place.takenAt;
+      this.#newestSuccess = Math.max(this.#newestSuccess, place.number);
+      this.#overtakenLeaseMs = Math.min(LEASE_MS, Math.max(LEASE_MS_MIN, 2 * tookMs));
+    }
     this.#taken.delete(place);
     this.queue.serve();
   }
@@ -39,7 +45,7 @@ class Places {
     const now = performance.now();
     if (this.#taken.size >= PLACES) {
       const oldest = this.#taken.values().next().value as Place;
-      const leaseMs = oldest.number < this.#newestSuccess ? OVERTAKEN_LEASE_MS : LEASE_MS;
+      const leaseMs = oldest.number < this.#newestSuccess ? this.#overtakenLeaseMs : LEASE_MS;
       if (now - oldest.takenAt < leaseMs) return null;
       this.#taken.delete(oldest);
     }

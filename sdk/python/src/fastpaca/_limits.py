@@ -25,8 +25,8 @@ LONG_WAIT = 1.0
 """After a shorter wait, clock skew could date a write before an erasure that it followed."""
 LEASE = 1.0
 """A request that waits for a model, a leader or a lost machine must not keep the others out."""
-OVERTAKEN_LEASE = 0.25
-"""Applies once a later request has succeeded, which shows that the nodes have room."""
+LEASE_MIN = 0.25
+"""The lease once a later request has succeeded quickly, which shows that the nodes have room."""
 TOKENS_MAX = 32.0
 TOKENS_PER_SECOND = 2
 TOKENS_PER_SUCCESS = 0.2
@@ -43,6 +43,8 @@ class Places:
         self._open = 0
         self._count = 0
         self._newest_success = 0
+        self._overtaken_lease = LEASE
+        """Twice the time of the last success, so that slow nodes get no more requests than there are places."""
 
     def try_bypass(self) -> int | None:
         with self.queue.lock:
@@ -54,8 +56,11 @@ class Places:
     def release(self, place: int, has_succeeded: bool) -> None:
         with self.queue.lock:
             if has_succeeded:
+                now = time.monotonic()
+                took = now - self._taken_at.get(place, now - LEASE)
                 self._newest_success = max(self._newest_success, place)
-                self.queue.progress_at = time.monotonic()
+                self._overtaken_lease = min(LEASE, max(LEASE_MIN, 2 * took))
+                self.queue.progress_at = now
             self._open -= 1
             self._taken_at.pop(place, None)
             self.queue.serve()
@@ -66,7 +71,7 @@ class Places:
         now = time.monotonic()
         if len(self._taken_at) >= PLACES:
             oldest = next(iter(self._taken_at))
-            lease = OVERTAKEN_LEASE if oldest < self._newest_success else LEASE
+            lease = self._overtaken_lease if oldest < self._newest_success else LEASE
             if now - self._taken_at[oldest] < lease:
                 return None
             del self._taken_at[oldest]
