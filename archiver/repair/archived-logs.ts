@@ -15,37 +15,29 @@ export interface NamedHeader {
 }
 
 export interface ArchivedLog {
-  /** The tables have the edits and removals up to it; -1 if they lack this life of the context. */
-  readonly version: number;
   /** Messages up to the header's last one that the tables lack. */
   readonly missing: SeqRanges;
-  /** Messages that they have as removed. */
-  readonly removedCount: number;
-  /** Of all that they have. */
-  readonly bytes: number;
 }
 
 export function emptyLog({ lastSeq }: ContextHeader): ArchivedLog {
-  return { version: -1, missing: gaps([], 1, lastSeq + 1), removedCount: 0, bytes: 0 };
+  return { missing: gaps([], 1, lastSeq + 1) };
 }
 
 /** `runs`: the first and the end of each run of seqs without a gap. */
 const LOGS = `
-SELECT n.id AS context, greatest(c.version, changed_at)::float8 AS version, runs, "removedCount", bytes
+SELECT n.id AS context, runs
 FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[]) AS n(id, incarnation, last_seq, salvaged_version), LATERAL (
-  SELECT version FROM contexts WHERE id = n.id AND incarnation = n.incarnation AND status <> 'purged' OFFSET 0) AS c, LATERAL (
-  SELECT coalesce(json_agg(json_build_array(first, last + 1) ORDER BY first), '[]') AS runs, coalesce(sum(removed), 0)::float8 AS "removedCount",
-    coalesce(sum(bytes), 0)::float8 AS bytes, max(changed_at) AS changed_at FROM (
-    SELECT min(seq) AS first, max(seq) AS last, count(replaced_at_version) AS removed, sum(bytes) AS bytes,
-      max(greatest(edited_at_version, replaced_at_version)) AS changed_at FROM (
-      SELECT seq, seq - row_number() OVER (ORDER BY seq) AS run, edited_at_version, replaced_at_version, octet_length(body) AS bytes
+  SELECT FROM contexts WHERE id = n.id AND incarnation = n.incarnation AND status <> 'purged' OFFSET 0) AS c, LATERAL (
+  SELECT coalesce(json_agg(json_build_array(first, last + 1) ORDER BY first), '[]') AS runs FROM (
+    SELECT min(seq) AS first, max(seq) AS last FROM (
+      SELECT seq, seq - row_number() OVER (ORDER BY seq) AS run
       FROM messages WHERE context_id = n.id AND seq <= n.last_seq AND version > n.salvaged_version) AS own
     GROUP BY run) AS runs) AS m`;
 
 /** Messages that one statement counts, unless a single context has more. */
 const COUNTED_MESSAGES = 50_000;
 
-interface LogRow extends Omit<ArchivedLog, 'missing'> {
+interface LogRow {
   readonly context: string;
   readonly runs: readonly SeqRanges[];
 }
@@ -64,9 +56,9 @@ export async function archivedLogs(
       batch.map(({ header }) => header.lastSeq),
       batch.map(({ header }) => header.salvagedVersion ?? 0),
     ]);
-    for (const { context, runs, ...log } of rows) {
+    for (const { context, runs } of rows) {
       const missing = gaps(runs.flat(), 1, (lastSeqs.get(context) ?? 0) + 1);
-      logs.set(context, { ...log, missing });
+      logs.set(context, { missing });
     }
   }
   return logs;

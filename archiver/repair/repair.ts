@@ -12,6 +12,7 @@ import type { Queryable } from '../postgres.ts';
 import { provedClient, type PostgresWriters } from '../proved-client.ts';
 import { ContextRepair } from './context-repair.ts';
 import { settleLosses } from './losses.ts';
+import { refillTables } from './refill.ts';
 import { deleteSurplus, deleteUnknown } from './surplus.ts';
 
 const PAGE = 500;
@@ -80,14 +81,21 @@ export class Repair {
     for (let from = {}; ;) {
       const page = await node.storage.contexts(writer.group, { ...from, limit: PAGE });
       const contexts = page.map(({ context }) => context);
+      for (const context of writer.repair === 'adoption' ? contexts : []) {
+        if (!writer.isLive) return;
+        await deleteSurplus(client, context, node);
+        yield;
+      }
+      // Before the erasures, which delete former images with all else that is in them.
+      if (writer.repair !== 'rewrite' && contexts.length > 0) {
+        await refillTables(client, contexts, node);
+        await settleLosses(client, contexts, node);
+      }
       for (const context of contexts) {
         if (!writer.isLive) return;
-        if (writer.repair === 'adoption') await deleteSurplus(client, context, node);
         yield* new ContextRepair(client, context, this.#options).run();
         yield;
       }
-      if (writer.repair !== 'rewrite' && contexts.length > 0)
-        await settleLosses(client, contexts, node);
       if (page.length < PAGE) break;
       from = { after: contexts.at(-1) };
     }

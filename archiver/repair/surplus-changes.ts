@@ -3,7 +3,7 @@
  * It only reads: an adoption applies the changes, and a survey counts them.
  *
  * A row that differs is deleted if the nodes have their own copy. A message of which they have none
- * stays, unless it is of another life or a later version.
+ * stays, unless it is of another life or a later version. So does an image that a salvage may need.
  */
 import {
   CostRows,
@@ -19,6 +19,7 @@ import {
 import { WRITES_FACTS } from '../facts/schema.ts';
 import { deleteImage } from '../images/queries.ts';
 import type { Queryable } from '../postgres.ts';
+import { lostImages } from './lost-images.ts';
 import { isOtherLife, messageChanges } from './surplus-messages.ts';
 import { readOwn } from './own-rows.ts';
 import { statement, type Change, type Compared, type SurplusNode } from './surplus-rows.ts';
@@ -42,7 +43,11 @@ export interface Summary {
   readonly calls: number;
   readonly callTokens: number;
   readonly calledAt: number;
-  readonly images: readonly { readonly image: number; readonly isOutdated: boolean }[];
+  readonly images: readonly {
+    readonly image: number;
+    readonly incarnation: number;
+    readonly isOutdated: boolean;
+  }[];
 }
 
 const ms = (time: string): string => `round(extract(epoch FROM ${time}) * 1000)::float8`;
@@ -58,7 +63,7 @@ SELECT id AS context, status, incarnation::float8, version::float8, config_revis
   ${ms('created_at')} AS "createdAt", ${ms('updated_at')} AS "updatedAt", erased_image::float8 AS "erasedImage",
   (SELECT coalesce(max(seq), 0)::float8 FROM messages WHERE context_id = c.id) AS "lastSeq",
   id = ANY($2) AND EXISTS (SELECT FROM messages WHERE context_id = c.id AND role = '') AS "hasErased", k.*,
-  (SELECT coalesce(json_agg(json_build_object('image', image, 'isOutdated', outdated_at IS NOT NULL)), '[]')
+  (SELECT coalesce(json_agg(json_build_object('image', image, 'incarnation', incarnation, 'isOutdated', outdated_at IS NOT NULL)), '[]')
     FROM fastpaca_images WHERE context_id = c.id) AS images
 FROM contexts c, LATERAL (
   SELECT count(*)::float8 AS calls, coalesce(sum(tokens), 0)::float8 AS "callTokens", coalesce(${ms('max(called_at)')}, 0) AS "calledAt"
@@ -231,13 +236,24 @@ const KEEP_IMAGE =
   'UPDATE fastpaca_images SET outdated_at = NULL WHERE context_id = $1 AND image = $2';
 const LOWER_ERASED = 'UPDATE contexts SET erased_image = $2 WHERE id = $1';
 
-function* imageChanges(summary: Summary, { context, header }: Compared): Generator<Change> {
-  for (const { image, isOutdated } of summary.images) {
-    if (image !== header.cold?.image)
-      yield { deletes: { images: 1 }, apply: (client) => deleteImage(client, { context, image }) };
-    else if (isOutdated) yield statement(KEEP_IMAGE, [context, image]);
+async function* imageChanges(summary: Summary, compared: Compared): AsyncGenerator<Change> {
+  const { context, header, isForeign } = compared;
+  for (const { image, incarnation, isOutdated } of summary.images) {
+    if (image === header.cold?.image) {
+      if (isOutdated) yield statement(KEEP_IMAGE, [context, image]);
+      continue;
+    }
+    const isOwn = !isForeign && incarnation === incarnationOf(header);
+    if (isOwn && (await mayBeNeeded(image, compared))) continue;
+    yield { deletes: { images: 1 }, apply: (client) => deleteImage(client, { context, image }) };
   }
   // The nodes' own erasures reach only the images up to `warmedAt`.
   if ((summary.erasedImage ?? 0) > (header.warmedAt ?? 0))
     yield statement(LOWER_ERASED, [context, header.warmedAt ?? null]);
+}
+
+/** A former image is no surplus. A later one is, unless it has the last copy of the context's files. */
+async function mayBeNeeded(image: number, { db, context, header }: Compared): Promise<boolean> {
+  if (image <= (header.warmedAt ?? 0)) return true;
+  return isCold(header) && (await lostImages(db, [{ context, ...header.cold }])).size > 0;
 }

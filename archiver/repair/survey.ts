@@ -3,17 +3,24 @@
  * adoption would delete. It writes nothing, so it is also safe on another cluster's archive.
  */
 import { countOf } from '../../src/base/seq-ranges.ts';
-import { isCold, isVisible, trimmedRanges } from '../../src/contexts/records/index.ts';
+import {
+  isCold,
+  isVisible,
+  trimmedRanges,
+  type SalvageLoss,
+} from '../../src/contexts/records/index.ts';
 import { hasArchive } from '../migrations.ts';
 import type { Queryable } from '../postgres.ts';
 import type { NamedHeader } from './archived-logs.ts';
-import { findLosses } from './losses.ts';
+import { findLosses, findSalvage, type Loss } from './losses.ts';
+import { refillsOf } from './refill.ts';
 import { changesFor, compare, summariesOf } from './surplus-changes.ts';
 import type { Surplus, SurplusNode } from './surplus-rows.ts';
 
-export interface LostContext {
+/** Only a salvage has the further kinds of loss. */
+export interface LostContext extends Partial<SalvageLoss> {
   readonly context: string;
-  /** Messages that neither the nodes nor the archive's tables have. */
+  /** Messages that can no longer be read. */
   readonly messages: number;
   /** It works again afterwards, without these messages. */
   readonly isRecoverable: boolean;
@@ -44,19 +51,42 @@ export async function withTables(db: Queryable | null): Promise<Queryable | null
   return db !== null && (await hasArchive(db)) ? db : null;
 }
 
-/** For a page of the nodes' contexts. */
+/**
+ * For a page of the nodes' contexts. It reads the remains of each lost one, so it ends early once
+ * `isTimeUp`. `last` is then the last context that it has covered.
+ */
 export async function surveyLosses(
   db: Queryable | null,
   contexts: readonly NamedHeader[],
+  { node, isTimeUp }: { readonly node: SurplusNode; readonly isTimeUp: () => boolean },
+): Promise<Findings & { readonly last: string | null }> {
+  const found = await findLosses(db, contexts, node.rowsOf);
+  const losses = new Map(found.map((loss) => [loss.context, loss]));
+  const lost: LostContext[] = [];
+  for (const { context } of contexts) {
+    const loss = losses.get(context);
+    if (loss === undefined) continue;
+    lost.push(await outcomeOf(db, loss, node));
+    if (isTimeUp()) return { ...NO_FINDINGS, lost, last: context };
+  }
+  return { ...NO_FINDINGS, lost, last: null };
+}
+
+/** What an adoption would make of the loss. */
+async function outcomeOf(
+  db: Queryable | null,
+  loss: Loss,
   node: SurplusNode,
-): Promise<Findings> {
-  const losses = await findLosses(db, contexts, node.rowsOf);
-  const lost = losses.map(({ context, seqs, isRecoverable }) => ({
-    context,
-    messages: countOf(seqs),
-    isRecoverable,
-  }));
-  return { ...NO_FINDINGS, lost };
+): Promise<LostContext> {
+  const { context, header } = loss;
+  if (loss.kind === 'image') {
+    const salvage = await findSalvage(db, loss, node.rowsOf);
+    if (salvage !== null) return { context, ...salvage.loss, isRecoverable: true };
+    return { context, messages: header.lastSeq - header.removedCount, isRecoverable: false };
+  }
+  let messages = countOf(loss.seqs);
+  if (db !== null) for await (const found of refillsOf(db, loss, node)) messages -= found.length;
+  return { context, messages, isRecoverable: messages === 0 };
 }
 
 const countIn = (table: string): string =>

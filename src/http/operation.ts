@@ -238,7 +238,7 @@ export interface ArchiveCursor {
 }
 
 export interface ArchivePage {
-  readonly lost: readonly { readonly context: string; readonly messages: number; readonly isRecoverable: boolean }[];
+  readonly lost: readonly { readonly context: string; readonly messages: number; readonly isRecoverable: boolean; readonly withheld?: number; readonly files?: number; readonly mayLackEdits?: boolean; readonly lacksSummary?: boolean }[];
   readonly surplus: object;
   readonly next: ArchiveCursor | null;
 }

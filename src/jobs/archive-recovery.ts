@@ -176,7 +176,10 @@ export class ArchiveRecovery {
     if (isOn !== (this.#options.db !== null)) throw differentArchives();
     const { contexts, next } = await this.#headersFrom(from);
     if (contexts.length === 0) return { ...NO_FINDINGS, next };
-    return { ...(await this.#read((db) => surveyLosses(db, contexts, this.#options.node))), next };
+    const until = performance.now() + REQUEST_MS;
+    const options = { node: this.#options.node, isTimeUp: () => performance.now() > until };
+    const { last, ...findings } = await this.#read((db) => surveyLosses(db, contexts, options));
+    return { ...findings, next: last === null ? next : { group: from.group, after: last } };
   }
 
   async #detachHere(from: Cursor, isForwarded: boolean): Promise<SurveyPage> {

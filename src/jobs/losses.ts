@@ -67,7 +67,7 @@ export class Losses implements LossKeeper {
     const rebuilt = await this.#rebuild(context, remains);
     if (rebuilt === null) return false;
     if (!isUnchanged() || !(await this.#send(context, rebuilt))) return true;
-    this.#report(context, header, remains);
+    this.#report(context, rebuilt);
     await indexes.update([groupOf(context)]);
     return true;
   }
@@ -119,17 +119,21 @@ export class Losses implements LossKeeper {
     return keys;
   }
 
-  #report(context: string, header: ContextHeader, { messages }: Remains): void {
+  #report(context: string, { header, loss }: Rebuilt): void {
     const { logger, lostMessages } = this.#options;
-    const removed = [...messages.values()].filter(({ isRemoved }) => isRemoved).length;
-    const found = messages.size - removed;
-    const lost = Math.max(0, header.lastSeq - header.removedCount - found);
-    const fields = { context_id: context, messages: found };
-    if (lost === 0)
+    const fields = {
+      context_id: context,
+      messages: header.lastSeq - header.removedCount,
+      withheld_messages: loss.withheld,
+      lost_files: loss.files,
+      lost_edits: loss.mayLackEdits,
+      lost_summary: loss.lacksSummary,
+    };
+    if (loss.messages === 0)
       return logger.warn({ type: 'context_salvaged', ...fields }, 'a context is salvaged');
-    lostMessages.inc(lost);
+    lostMessages.inc(loss.messages);
     logger.error(
-      { type: 'context_lost', ...fields, what: 'some messages', lost_messages: lost },
+      { type: 'context_lost', ...fields, what: 'some messages', lost_messages: loss.messages },
       'a context is salvaged without some of its messages',
     );
   }

@@ -92,7 +92,7 @@ await postgres.query(`
   UPDATE messages SET replaced_at_version = NULL WHERE context_id = 'outrun';
   UPDATE contexts SET version = 3 WHERE id = 'outrun'`);
 const UNSETTLED = [...COLD.slice(1), HOLED].toSorted();
-const LOST = ['cleared', 'gone', HOLED, 'outrun'];
+const LOST = ['cleared', 'gone', HOLED];
 
 async function assertOthersGoOn(lost: readonly string[]): Promise<void> {
   const exported = await fastpaca('export', '--all');
@@ -153,7 +153,7 @@ test('an accepted loss is salvaged as far as the tables allow', async () => {
   const calls = await callsOf();
   await acceptLoss();
   assert.equal((await send('GET', 'plain/messages')).text, plain);
-  assert.deepEqual(await seqsOf('edited/messages'), [1, 3]);
+  for (const id of ['edited', 'outrun']) assert.deepEqual(await seqsOf(`${id}/messages`), [1, 3]);
   assert.match((await send('GET', 'edited/context')).text, /corrected/);
   assert.match((await send('GET', 'edited/costs')).text, /"input_tokens":900/);
   assert.equal((await request('GET', 'edited/messages?after_version=3')).status, 409);
@@ -183,11 +183,11 @@ test('the rest answers 410, is counted, and stops nothing else', async () => {
   assert.deepEqual(await seqsOf('holed/messages?after_version=4'), [5, 6, 7, 8, 9, 10]);
   await untilMetric(`contexts_lost ${LOST.length}`);
   assert.equal((await call(`${node.url}/v1/cluster`)).json['lost_contexts'], LOST.length);
-  assert.match((await fastpaca('cluster', 'status')).out, /Lost: 4 conversations/);
+  assert.match((await fastpaca('cluster', 'status')).out, /Lost: 3 conversations/);
   await assertOthersGoOn(LOST);
   assert.equal((await fastpaca('backup', 'late')).code, 1);
   assert.deepEqual(await lostIn('late'), LOST);
-  assert.match((await trialCommand(join(cluster.dir, 'late'), () => undefined)).out, /^lost +4 /m);
+  assert.match((await trialCommand(join(cluster.dir, 'late'), () => undefined)).out, /^lost +3 /m);
 });
 
 test('a stream reports what is lost as a gap', async () => {
@@ -207,8 +207,7 @@ test('a conversation that is purged, cleared or found again leaves the count', a
   await postgres.query('INSERT INTO messages SELECT * FROM kept');
   await acceptLoss();
   assert.deepEqual(await seqsOf('holed/messages?from_seq=3&limit=3'), [3, 4, 5]);
-  for (const path of ['gone?', 'outrun?', 'cleared?keep_id=true&'])
-    await send('DELETE', `${path}purge=true`);
+  for (const path of ['gone?', 'cleared?keep_id=true&']) await send('DELETE', `${path}purge=true`);
   await say('cleared', 1);
   assert.deepEqual(await seqsOf('cleared/messages'), [4]);
   await untilMetric('contexts_lost 0');

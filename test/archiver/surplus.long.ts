@@ -1,21 +1,28 @@
-/** An archive that has more than the nodes, which are an earlier copy or another cluster. */
+/** An archive that has more than the nodes, which are an earlier copy or another cluster, or less. */
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { beforeEach, test } from 'node:test';
 import { joinRow, type ArchivedMessage } from '../../archiver/archived-rows.ts';
 import { writeImages } from '../../archiver/images/writer.ts';
 import type { Queryable } from '../../archiver/postgres.ts';
+import { settleLosses } from '../../archiver/repair/losses.ts';
+import { refillTables } from '../../archiver/repair/refill.ts';
 import { readSlice, START } from '../../archiver/repair/slices.ts';
+import { surveyLosses } from '../../archiver/repair/survey.ts';
 import { deleteSurplus, deleteUnknown } from '../../archiver/repair/surplus.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import {
   decodeMessageRow,
-  IMAGE_TABLES,
+  isLost,
   isNewest,
+  PIECE_BYTES,
+  pieceKey,
+  referenceText,
   type Command,
 } from '../../src/contexts/index.ts';
 import { policyText, renderMessage } from '../../src/queries/index.ts';
-import { hasNumericKeys } from '../../src/storage/disk-format.ts';
+import { imageRows, nodeOver } from '../jobs/losses-fixture.ts';
 import * as fixture from '../support/contexts-fixture.ts';
 import { openTables } from './tables.ts';
 
@@ -93,19 +100,16 @@ class Nodes {
     assert.ok(this.rows.head.trimmedSeq >= 3);
   }
 
-  async cool(): Promise<void> {
+  /** Returns the command that brings the context back. */
+  async cool(): Promise<Command> {
     this.run({ type: 'cool_begin', context, idleBefore: this.nowMs + 1000 });
     const image = this.rows.head.cold?.image ?? assert.fail();
-    const rows = IMAGE_TABLES.flatMap((table) =>
-      [...this.rows.stored].flatMap(([name, value]) => {
-        const [own, , key = ''] = name.split('|');
-        return own === table ? { table, key: hasNumericKeys(table) ? +key : key, value } : [];
-      }),
-    );
+    const rows = imageRows(this.rows);
     const header = this.rows.head;
     const [name] = await writeImages(client, [{ context, image, header, marks: [], rows }]);
     const digest = name?.digest ?? assert.fail();
     this.run({ type: 'cool', context, image, digest, rows, bytes: 0, isLast: true });
+    return { type: 'thaw', context, image, page: 0, rows, isLast: true };
   }
 
   #mark(tailKeep: number): void {
@@ -283,4 +287,123 @@ test('unknown contexts are deleted whole, in the given groups only', async () =>
   const pages = await Array.fromAsync(deleteUnknown(client, all, new Nodes()));
   assert.equal(pages.length, 2);
   assert.deepEqual(new Set(Object.values(await dump())), new Set([null]));
+});
+
+/** Of two pieces. */
+const SCAN = Buffer.alloc(PIECE_BYTES + 9, 'scan');
+const SHA = hash('sha256', SCAN);
+const PIECES = [SCAN.subarray(0, PIECE_BYTES), SCAN.subarray(PIECE_BYTES)];
+const scanOf = ({ rows }: Nodes) =>
+  Buffer.concat(
+    PIECES.flatMap((_, i) => rows.get('attachmentPiece', context, pieceKey(SHA, i)) ?? []),
+  );
+
+/** Its eighth message has the scan. */
+async function withScan(): Promise<Nodes> {
+  const nodes = await archived();
+  for (const [piece, content] of PIECES.entries())
+    nodes.run({ type: 'attach', context, sha: SHA, bytes: SCAN.length, piece, content });
+  await flushed(say(JSON.parse(`"c2Nhbg${referenceText(SHA)}"`)))(nodes);
+  return nodes;
+}
+
+/** Cools the context, and again after these commands. The archive then loses the second image. */
+async function withFormerImage(nodes: Nodes, ...commands: Command[]): Promise<void> {
+  nodes.run(await nodes.cool(), ...commands);
+  await nodes.archive();
+  await nodes.cool();
+  await client.query('DELETE FROM fastpaca_images WHERE outdated_at IS NULL');
+}
+
+/** Returns what the survey has announced. */
+async function adopt(nodes: Nodes) {
+  const named = [{ context, header: nodes.rows.head }];
+  const { lost } = await surveyLosses(client, named, { node: nodes, isTimeUp: () => false });
+  await deleteWithCrashes(nodes);
+  await refillTables(client, [context], nodes);
+  await settleLosses(client, [context], { ...nodes, losses: nodeOver(nodes.rows).losses });
+  return lost.map(({ messages, files, isRecoverable }) => ({ messages, files, isRecoverable }));
+}
+
+const WHOLE = [{ messages: 0, files: 0, isRecoverable: true }];
+const textsOf = ({ rows }: Nodes) =>
+  imageRows(rows)
+    .map(({ value }) => Buffer.from(value))
+    .join();
+
+test('a former image gives back its files, and the messages that the tables lack', async () => {
+  const nodes = await withScan();
+  await withFormerImage(nodes, say('later'));
+  await client.query('DELETE FROM messages WHERE seq IN (1, 8)');
+  assert.deepEqual(await adopt(nodes), WHOLE);
+  assert.deepEqual([scanOf(nodes), nodes.rows.head.removedCount], [SCAN, 0]);
+  assert.match(textsOf(nodes), /edited.*later/s);
+});
+
+test('a later image gives back its files, and none of its later messages', async () => {
+  const nodes = await withScan();
+  const later = nodes.copy();
+  await nodes.cool();
+  await flushed(say('later'))(later);
+  await later.cool();
+  await client.query('DELETE FROM fastpaca_images WHERE outdated_at IS NOT NULL');
+  assert.deepEqual(await adopt(nodes), WHOLE);
+  assert.deepEqual(scanOf(nodes), SCAN);
+  assert.doesNotMatch(textsOf(nodes), /later/);
+});
+
+for (const page of [0, 2]) {
+  test(`an image whose page ${page} is damaged gives what its other pages have`, async () => {
+    const nodes = await withScan();
+    await nodes.cool();
+    await client.query(`UPDATE fastpaca_image_pages SET bytes = 'x' WHERE page = ${page}`);
+    assert.deepEqual(await adopt(nodes), [{ ...WHOLE[0], files: page === 0 ? 0 : 1 }]);
+    assert.equal(scanOf(nodes).length, page === 0 ? SCAN.length : 0);
+  });
+}
+
+test('a conversation that stays lost keeps its former image', async () => {
+  const nodes = await withScan();
+  await withFormerImage(nodes, fixture.append([said('anew')], { rewindTo: 0 }));
+  await client.query('DELETE FROM messages WHERE seq = 9');
+  assert.deepEqual(await adopt(nodes), [{ messages: 1, files: undefined, isRecoverable: false }]);
+  assert.ok(isLost(nodes.rows.head));
+  const { rows } = await client.query('SELECT outdated_at FROM fastpaca_images');
+  assert.deepEqual(rows, [{ outdated_at: null }]);
+});
+
+test('the rows and images of an earlier owner of the id are not salvaged', async () => {
+  await (await withScan()).cool();
+  const nodes = new Nodes();
+  nodes.nowMs += 1_000_000;
+  const kept = ['contexts', 'messages', 'fastpaca_images', 'fastpaca_image_pages'];
+  for (const table of kept) await client.query(`CREATE TEMP TABLE kept_${table} AS TABLE ${table}`);
+  await empty();
+  await flushed(fixture.put(), say('own'))(nodes);
+  await nodes.cool();
+  await empty();
+  for (const table of kept) await client.query(`INSERT INTO ${table} TABLE kept_${table}`);
+  // The second time, only the number of the image tells its owner.
+  for (const change of ['SELECT', 'DELETE FROM messages; DELETE FROM contexts']) {
+    await client.query(change);
+    await settleLosses(client, [context], { ...nodes, losses: nodeOver(nodes.rows).losses });
+    assert.ok(isLost(nodes.rows.head));
+  }
+});
+
+test('trimmed messages return to the tables from a former image, as they are now', async () => {
+  const nodes = await archived();
+  const erasure = { ...edit(3, null), erase: true } as Command;
+  await flushed(await nodes.cool(), edit(2, null), erasure, edit(4, 'newer'))(nodes);
+  nodes.trim();
+  await client.query('DELETE FROM messages WHERE seq <= 4');
+  assert.deepEqual(await adopt(nodes), [{ messages: 1, files: undefined, isRecoverable: false }]);
+  const { rows } = await client.query(`
+    SELECT seq::int, parts->0->>'text' AS text, replaced_at_version IS NOT NULL AS removed FROM messages WHERE seq <= 4 ORDER BY 1`);
+  assert.deepEqual(rows, [
+    { seq: 1, text: 'edited', removed: false },
+    { seq: 2, text: null, removed: true },
+    { seq: 3, text: null, removed: true },
+  ]);
+  assert.deepEqual(nodes.rows.head.lost?.seqs, [4, 5]);
 });

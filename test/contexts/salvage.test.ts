@@ -17,11 +17,12 @@ const by = (author: string) => ({ ...user(), author });
 /** The authors after a salvage from tables that have all messages, and lack the erasures. */
 function salvagedAuthors(rows: MemoryRows): (string | undefined)[] {
   const removals = new Removals(rows, 'c');
-  const seqs = Array.from({ length: rows.head.lastSeq }, (_, i) => i + 1);
+  const { version, lastSeq } = rows.head;
+  const seqs = Array.from({ length: lastSeq }, (_, i) => i + 1);
   const messages = new Map(
     seqs.map((seq) => {
       const row = decodeMessageRow(rows.get('message', 'c', seq)) ?? assert.fail();
-      return [seq, { row, isRemoved: removals.versionOf(seq) > 0 }];
+      return [seq, { row, isRemoved: removals.versionOf(seq) > 0, asOf: version }];
     }),
   );
   const cold = { phase: 'cold', image: 1, digest: '', pagesBack: 0 } as const;
@@ -30,7 +31,7 @@ function salvagedAuthors(rows: MemoryRows): (string | undefined)[] {
     config: (context) => rows.config(context),
     get: (...name) => rows.get(...name),
   };
-  const steps = rebuild(stored, 'c', { messages, calls: [], version: rows.head.version });
+  const steps = rebuild(stored, 'c', { messages, files: new Map(), calls: [], version, lastSeq });
   let step = steps.next();
   while (step.done !== true) step = steps.next();
   const rebuilt = step.value.rows.filter(({ table }) => table === 'message');

@@ -3,28 +3,28 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { textOf } from '../../src/base/codec.ts';
+import { holds, seqsOf } from '../../src/base/seq-ranges.ts';
 import {
   billedCalls,
-  decodeCommand,
   decodeMessageRow,
+  erasedSeqs,
   hadVersion,
   hasPromisedRows,
-  IMAGE_TABLES,
   isCold,
   isLost,
+  logRanges,
   listCosts,
   messageOf,
+  pieceKey,
+  planSalvage,
+  readAttachment,
   referenceText,
   Removals,
   windowAt,
   type Command,
   type ContextConfig,
-  type Remains,
-  type StoredRow,
+  type FoundMessage,
 } from '../../src/contexts/index.ts';
-import { unpackCommand } from '../../src/ingest/index.ts';
-import { Losses } from '../../src/jobs/losses.ts';
-import { hasNumericKeys } from '../../src/storage/disk-format.ts';
 import {
   append,
   assistant,
@@ -35,40 +35,46 @@ import {
   message,
   policy,
   text,
+  system,
   TOMBSTONE,
   tool,
   user,
   type MemoryRows,
 } from '../support/contexts-fixture.ts';
 import { ROUNDS } from '../support/seed.ts';
+import { imageRows, LATER, nodeOver } from './losses-fixture.ts';
 
 const context = 'c';
-const LATER = 1_800_000_000_000;
 const said = (content: string) => message('user', [text(content)]);
+const file = (sha: string) => ({
+  type: 'file',
+  url: JSON.parse(`"data:image/png;base64,iVBOR${referenceText(sha)}"`) as string,
+});
 const edit = { type: 'edit', context, idText: new Uint8Array(), ifVersion: -1, model: '' } as const;
 const report = (version: number, inputTokens: number): Command => {
   const counts = { inputTokens, outputTokens: 1, cachedTokens: 0, toolTokens: 0 };
   return { type: 'model_call', context, version, ...counts };
 };
 
-function imageRows({ stored }: MemoryRows): StoredRow[] {
-  return IMAGE_TABLES.flatMap((table) =>
-    [...stored].flatMap(([name, value]) => {
-      const [own, , key = ''] = name.split('|');
-      if (own !== table) return [];
-      return { table, context, key: hasNumericKeys(table) ? Number(key) : key, value };
-    }),
-  );
+/** What the tables would have now. */
+function tablesOf(rows: MemoryRows) {
+  const { lastSeq, version } = rows.head;
+  const messages = new Map<number, FoundMessage>();
+  for (let seq = 1; seq <= lastSeq; seq++) {
+    const row = decodeMessageRow(rows.get('message', context, seq)) ?? assert.fail();
+    messages.set(seq, {
+      row,
+      isRemoved: new Removals(rows, context).versionOf(seq) > 0,
+      asOf: version,
+    });
+  }
+  return { messages, files: new Map<string, Uint8Array[]>(), calls: [], version, lastSeq };
 }
 
 /** Makes the context cold, and returns what the tables would have. */
-function cool(rows: MemoryRows): Remains & { messages: Map<number, never> } {
+function cool(rows: MemoryRows) {
   const { lastSeq: upto, version, configRevision, costKeys: { end = 0 } = {} } = rows.head;
-  const messages = new Map();
-  for (let seq = 1; seq <= upto; seq++) {
-    const isRemoved = new Removals(rows, context).versionOf(seq) > 0;
-    messages.set(seq, { row: decodeMessageRow(rows.get('message', context, seq)), isRemoved });
-  }
+  const tables = tablesOf(rows);
   rows.run({ type: 'erase_done', context, version });
   const ack = { context, upto, version, configRevision, calls: { upto: end, end } };
   rows.run({ type: 'ack_archived', context, acks: [ack], tailKeep: 10_000 });
@@ -76,34 +82,7 @@ function cool(rows: MemoryRows): Remains & { messages: Map<number, never> } {
   const sweep = { image: LATER, rows: imageRows(rows), bytes: 0, isLast: true };
   rows.run({ type: 'cool', context, digest: 'lost', ...sweep });
   assert.ok(isCold(rows.head));
-  return { messages: messages as Map<number, never>, calls: [], version };
-}
-
-/** `commandsMax`: the node crashes after so many. */
-function nodeOver(rows: MemoryRows, commandsMax = Number.MAX_SAFE_INTEGER) {
-  const logged: Record<string, unknown>[] = [];
-  const log = (fields: object): void => void logged.push({ ...fields });
-  let commands = 0;
-  const proposeLed = async (_: number, bytes: Uint8Array): Promise<boolean> => {
-    if (commands++ >= commandsMax) return false;
-    rows.run(decodeCommand(unpackCommand(bytes) ?? bytes) ?? assert.fail(), LATER + 1);
-    return true;
-  };
-  const losses = new Losses({
-    storage: {
-      async *allRows(_group, _context, tables) {
-        yield* imageRows(rows).filter(({ table }) => tables.includes(table));
-      },
-    },
-    router: { hasFormat: () => true, proposeLed },
-    indexes: { update: async () => new Map() },
-    rowsOf: () => rows,
-    logger: { debug: log, info: log, warn: log, error: log },
-    lostMessages: { inc: (count) => log({ count }) },
-  });
-  const salvage = (remains: Remains) =>
-    losses.salvage(context, isCold(rows.head) ? rows.head : assert.fail(), remains);
-  return { losses, salvage, logged };
+  return tables;
 }
 
 /** The texts of the current messages, by seq. */
@@ -204,16 +183,135 @@ test('messages that the tables lack keep their seqs, and are logged and counted'
   assert.deepEqual([logged[1]?.['type'], logged[1]?.['lost_messages']], ['context_lost', 2]);
 });
 
-test('a file becomes a note', async () => {
-  const sha = 'a'.repeat(64);
+test('a file returns if it was found, and else becomes a note', async () => {
+  const [found, lost] = ['a'.repeat(64), 'b'.repeat(64)] as const;
   const rows = created();
-  rows.run({ type: 'attach', context, sha, bytes: 1, piece: 0, content: Uint8Array.of(1) });
-  const url = JSON.parse(`"data:image/png;base64,iVBOR${referenceText(sha)}"`) as string;
-  rows.run(append([message('user', [text('look'), { type: 'file', url }])]));
-  await nodeOver(rows).salvage(cool(rows));
+  const content = Uint8Array.of(1);
+  for (const sha of [found, lost])
+    rows.run({ type: 'attach', context, sha, bytes: 1, piece: 0, content });
+  rows.run(append([message('user', [text('look'), file(found), file(lost)])]));
+  const remains = cool(rows);
+  remains.files.set(found, [content]);
+  const { salvage, logged } = nodeOver(rows);
+  await salvage(remains);
   const row = decodeMessageRow(rows.get('message', context, 1)) ?? assert.fail();
   const note = text('[A file or a very long text was lost here.]');
-  assert.deepEqual(JSON.parse(textOf(messageOf(row).partsText)), [text('look'), note]);
+  assert.deepEqual(JSON.parse(textOf(messageOf(row).partsText)), [text('look'), file(found), note]);
+  assert.deepEqual(rows.get('attachmentPiece', context, pieceKey(found, 0)), content);
+  assert.deepEqual(readAttachment(rows, context, found)?.seqs, [1]);
+  assert.equal(logged[0]?.['lost_files'], 1);
+});
+
+const LATER_STEPS = {
+  ...STEPS,
+  regenerate: (_: number, __: number, lastSeq: number) =>
+    append([assistant()], { rewindTo: lastSeq - 1 }),
+  ask: (_: number, i: number) => append([said(`asked ${i}`)]),
+  open: (seq: number) => append([assistant(call(`open${seq % 2}`))]),
+  answer: (seq: number) => append([tool(`open${seq % 2}`)]),
+  instruct: () => append([system()]),
+  clear: () => ({ type: 'clear', context }),
+} satisfies Record<string, (seq: number, i: number, lastSeq: number) => Command>;
+
+test('a salvage from older tables revives nothing, keeps the window, and names what it loses', async () => {
+  const step = fc.tuple(
+    fc.oneof(fc.constant(STEPS.say), fc.constantFrom(...Object.values(LATER_STEPS))),
+    fc.nat(),
+  );
+  const property = fc.asyncProperty(
+    fc.constantFrom(...SETTINGS, { policy: policy({ limit: 12, targetRatio: 0.9 }) }),
+    fc.array(step, { maxLength: 30, size: 'max' }),
+    fc.array(step, { maxLength: 4 }),
+    async (settings, earlier, later) => {
+      const rows = created(settings, [system(), system(), user()]);
+      let count = 0;
+      const run = (steps: typeof later): void => {
+        for (const [make, seq] of steps) {
+          const { lastSeq } = rows.head;
+          rows.run(make(1 + (seq % lastSeq), ++count, lastSeq), 1_700_000_000_000 + count);
+        }
+      };
+      run(earlier);
+      const tables = tablesOf(rows);
+      run(later);
+      const [before, erased] = [currentOf(rows), erasedSeqs(rows, context)];
+      cool(rows);
+      const { window, lastSeq } = rows.head;
+      const { loss, isWorthwhile } = planSalvage(rows.head, erased, tables);
+      if (!isWorthwhile) return;
+      assert.equal(await nodeOver(rows).salvage(tables), true);
+
+      const after = currentOf(rows);
+      for (const [seq, content] of Object.entries(after)) {
+        assert.ok(Number(seq) in before, `the removed message ${seq} is back`);
+        if (!loss.mayLackEdits) assert.equal(content, before[Number(seq)]);
+      }
+      const gone = Object.keys(before)
+        .map(Number)
+        .filter((seq) => !(seq in after));
+      const withheld = gone.filter((seq) => seq <= tables.lastSeq);
+      assert.ok(gone.length - withheld.length <= loss.messages && withheld.length <= loss.withheld);
+      const isErased = (seq: number) =>
+        decodeMessageRow(rows.get('message', context, seq))?.isErased;
+      assert.ok(seqsOf(erased).every(isErased));
+      assert.ok(!withheld.some((seq) => isErased(seq) || holds(logRanges(window, lastSeq), seq)));
+    },
+  );
+  await fc.assert(property, { numRuns: 300 * ROUNDS });
+});
+
+/** Of twenty turns, the window has the last five. */
+const SHORT_WINDOW = { policy: policy({ limit: 10, targetRatio: 1 }) };
+const turn = () => append([user(), assistant()]);
+const removal = (seq: number): Command => STEPS.remove(seq);
+
+const AFTER_THE_COPY: Record<string, { later: Command[]; current: number[]; loss?: object }> = {
+  'a regenerated answer': {
+    later: [removal(40), append([assistant()])],
+    current: [1, 40],
+    loss: { messages: 1 },
+  },
+  'a new answer that was regenerated': {
+    later: [turn(), append([assistant()], { rewindTo: 41 })],
+    current: [1, 41],
+    loss: { messages: 2 },
+  },
+  'a new turn that was rewound': {
+    later: [turn(), append([], { rewindTo: 40 })],
+    current: [1, 41],
+  },
+  'the erasure of an old message': { later: [STEPS.erase(3)], current: [1, 3, 4, 41] },
+  'an edit': { later: [STEPS.replace(3, 0)], current: [1, 41], loss: { mayLackEdits: true } },
+  'a compaction': { later: [STEPS.compact()], current: [1, 41], loss: { lacksSummary: true } },
+  'the removal of an old message': {
+    later: [removal(3)],
+    current: [31, 41],
+    loss: { withheld: 30 },
+  },
+  'a clear': { later: [{ type: 'clear', context }], current: [] },
+};
+
+for (const [name, { later, current, loss }] of Object.entries(AFTER_THE_COPY)) {
+  test(`tables that lack ${name} lose no more than they must`, () => {
+    const rows = created(SHORT_WINDOW);
+    for (let turns = 0; turns < 20; turns++) rows.run(turn());
+    const tables = tablesOf(rows);
+    for (const command of later) assert.equal(codeOf(rows.run(command).reply), 'ok');
+    const plan = planSalvage(rows.head, erasedSeqs(rows, context), tables);
+    const none = { messages: 0, withheld: 0, files: 0, mayLackEdits: false, lacksSummary: false };
+    assert.deepEqual(
+      [plan.isWorthwhile, plan.current, plan.loss],
+      [true, current, { ...none, ...loss }],
+    );
+  });
+}
+
+test('an erasure that no list places keeps the context lost', () => {
+  const rows = created(SHORT_WINDOW);
+  for (let turns = 0; turns < 20; turns++) rows.run(turn());
+  const tables = tablesOf(rows);
+  rows.run(STEPS.erase(3));
+  assert.equal(planSalvage(rows.head, [], tables).isWorthwhile, false);
 });
 
 test('a salvage that crashes between any two steps leaves nothing behind', async () => {

@@ -481,8 +481,16 @@ export interface components {
                 id: string;
                 tenant: string | null;
                 lost_messages: number;
-                /** An adoption rebuilds it from the tables, without the lost messages. */
+                /** An adoption rebuilds it from what Postgres has, without what is lost. */
                 recoverable: boolean;
+                /** Messages that return as removed, because some of them were, and nothing tells which. */
+                withheld_messages?: number;
+                /** Files and large texts that a note replaces. */
+                lost_files?: number;
+                /** Messages may return as they were before an edit. */
+                lost_edits?: boolean;
+                /** The window loses its summary, or the replacement of a compaction. */
+                lost_summary?: boolean;
             }[];
             next_cursor: string | null;
             surplus?: {

@@ -18,6 +18,7 @@ export * from './embedded-files.ts';
 export * from './large-texts.ts';
 export * from './calls/ledger.ts';
 export * from './archive/losses.ts';
+export * from './archive/salvage-plan.ts';
 export * from './budget.ts';
 export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';
 export * from './archive/cold.ts';

@@ -90,11 +90,15 @@ export function mountArchiveRoutes(api: Api, { recovery, sender }: ApiRouteDeps)
 
 function render({ lost, next }: ArchivePage): object {
   return {
-    lost: lost.map(({ context, messages, isRecoverable }) => ({
+    lost: lost.map(({ context, messages, isRecoverable, withheld = 0, files = 0, ...lacks }) => ({
       id: plainId(context),
       tenant: tenantOf(context) || null,
       lost_messages: messages,
       recoverable: isRecoverable,
+      ...(withheld > 0 && { withheld_messages: withheld }),
+      ...(files > 0 && { lost_files: files }),
+      ...(lacks.mayLackEdits === true && { lost_edits: true }),
+      ...(lacks.lacksSummary === true && { lost_summary: true }),
     })),
     next_cursor: next && encodeCursor(next),
   };

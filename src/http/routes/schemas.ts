@@ -414,7 +414,12 @@ export const COMPONENTS: readonly Component[] = [
   {
     $id: 'ArchiveSurvey',
     ...withOptional({
-      lost: listOf(closed({ id: text, tenant: textOrNull, lost_messages: count, recoverable: { ...flag, description: 'An adoption rebuilds it from the tables, without the lost messages.' } })),
+      lost: listOf(withOptional({ id: text, tenant: textOrNull, lost_messages: count, recoverable: { ...flag, description: 'An adoption rebuilds it from what Postgres has, without what is lost.' } }, {
+        withheld_messages: { ...count, description: 'Messages that return as removed, because some of them were, and nothing tells which.' },
+        lost_files: { ...count, description: 'Files and large texts that a note replaces.' },
+        lost_edits: { ...flag, description: 'Messages may return as they were before an edit.' },
+        lost_summary: { ...flag, description: 'The window loses its summary, or the replacement of a compaction.' },
+      })),
       next_cursor: textOrNull,
     }, { surplus: closed({ contexts: count, messages: count, compactions: count, calls: count, images: count }) }),
   },

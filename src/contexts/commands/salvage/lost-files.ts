@@ -1,5 +1,6 @@
-/** Puts notes in place of the files and large texts of a salvaged message: only the image had them. */
+/** Puts notes in place of the files and large texts of a salvaged message that no image has any more. */
 import { encodeUtf8 } from '../../../base/codec.ts';
+import type { Remains } from '../../records/archive/losses.ts';
 import { findReferences } from '../../records/attachments.ts';
 import { spliced, splicedParts, type Splice } from '../../records/large-texts.ts';
 import { PartRole, type NewMessage } from '../../records/message.ts';
@@ -12,10 +13,10 @@ const QUOTE = 0x22;
 const BYTES_PER_TOKEN = 3;
 
 /** The same message if it has none. */
-export function withoutFiles(message: NewMessage): NewMessage {
+export function withoutLostFiles(message: NewMessage, files: Remains['files']): NewMessage {
   const { partsText, metadataText } = message;
-  const inParts = stringNotes(partsText);
-  const inMetadata = stringNotes(metadataText);
+  const inParts = stringNotes(partsText, files);
+  const inMetadata = stringNotes(metadataText, files);
   if (inParts.length + inMetadata.length === 0) return message;
   const notesOfParts = message.parts.map(({ start, end, role }): Splice[] => {
     const own = inParts.filter((note) => note.start >= start && note.end <= end);
@@ -36,15 +37,18 @@ export function withoutFiles(message: NewMessage): NewMessage {
     ...noted,
     parts,
     tokens: message.tokensGiven ? message.tokens : Math.max(0, message.tokens - saved),
-    metadataText: metadataText[0] === QUOTE ? NO_METADATA : spliced(metadataText, inMetadata),
+    metadataText:
+      metadataText[0] === QUOTE && inMetadata.length > 0
+        ? NO_METADATA
+        : spliced(metadataText, inMetadata),
   };
 }
 
-/** A note for each string with a reference. Such a string has no escaped quote. */
-function stringNotes(json: Uint8Array): Splice[] {
+/** A note for each string with a reference to a lost one. Such a string has no escaped quote. */
+function stringNotes(json: Uint8Array, files: Remains['files']): Splice[] {
   const notes: Splice[] = [];
-  for (const { start, end } of findReferences(json)) {
-    if (start < (notes.at(-1)?.end ?? 0)) continue;
+  for (const { start, end, sha } of findReferences(json)) {
+    if (files.has(sha) || start < (notes.at(-1)?.end ?? 0)) continue;
     const span = { start: json.lastIndexOf(QUOTE, start), end: json.indexOf(QUOTE, end) + 1 };
     notes.push({ ...span, json: NOTE_STRING });
   }

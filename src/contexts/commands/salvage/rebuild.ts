@@ -1,17 +1,23 @@
 /**
- * Rebuilds a cold context whose image is lost, from the messages in the archive's tables. It appends
- * them to an empty context in memory, so `apply` itself makes all rows. Messages keep their seqs: one
+ * Rebuilds a cold context whose image is lost, from its remains (salvage-plan.ts). It appends
+ * the messages to an empty context in memory, so `apply` itself makes all rows. Messages keep their seqs: one
  * that is removed or missing is appended too, without content if need be, and then taken back.
  *
  * If that gives the same messages and window as before, the versions stay. Else the new history
  * begins after all former versions (skip-versions.ts), which clients can then no longer use.
  */
 import { equalBytes } from '../../../base/codec.ts';
-import { holds, type SeqRanges } from '../../../base/seq-ranges.ts';
+import { holds } from '../../../base/seq-ranges.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
 import { apply } from '../apply.ts';
 import { skipVersions } from '../skip-versions.ts';
 import { hasLeft } from '../../records/archive/cold.ts';
+import {
+  planSalvage,
+  type SalvageLoss,
+  type SalvagePlan,
+} from '../../records/archive/salvage-plan.ts';
+import { findReferences, readAttachment } from '../../records/attachments.ts';
 import { rewindOf, type Command } from '../../records/commands.ts';
 import { lastMessageAt } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
@@ -32,18 +38,20 @@ import { MessageIds } from '../../records/message-ids.ts';
 import { IMAGE_TABLES, type Rows, type StoredRow, type Write } from '../../records/tables.ts';
 import { revisionWrite } from '../../records/window-history.ts';
 import { sameSelection } from '../../records/window-state.ts';
-import { withoutFiles } from './lost-files.ts';
+import { withoutLostFiles } from './lost-files.ts';
 import { unpackedCalls } from './unpacked-calls.ts';
 
 export interface Rebuilt {
   readonly header: ContextHeader;
   readonly rows: readonly StoredRow[];
+  readonly loss: SalvageLoss;
 }
 
 interface Source {
   readonly context: string;
   readonly header: ContextHeader;
   readonly config: ContextConfig;
+  readonly files: Remains['files'];
 }
 
 /** One message to append. */
@@ -70,37 +78,42 @@ export function* rebuild(
 ): Generator<void, Rebuilt> {
   const [header, config] = [stored.header(context), stored.config(context)];
   if (header === undefined || config === undefined) throw new Error('the context is not visible');
-  const source = { context, header, config };
+  const source = { context, header, config, files: remains.files };
   const calls = unpackedCalls(stored, context, remains.calls);
-  const entries = entriesOf(header, remains, erasedSeqs(stored, context));
+  const plan = planSalvage(header, erasedSeqs(stored, context), remains);
+  const entries = entriesOf(header, remains, plan);
   const appendedVersion = header.lastSeq + Number(header.status === 'tombstoned');
   if (header.version === appendedVersion && remains.version <= header.version) {
     const replay = new Replay(source, 0);
     yield* replay.run(entries);
-    if (replay.isOriginal(entries)) return replay.result(calls);
+    if (replay.isOriginal(entries)) return { ...replay.result(calls), loss: plan.loss };
   }
   const usedVersion = Math.max(header.version, header.skipTo ?? 0, remains.version);
   const replay = new Replay(source, usedVersion + 1);
   yield* replay.run(entries);
-  return replay.result(calls);
+  return { ...replay.result(calls), loss: plan.loss };
 }
 
-function entriesOf(header: ContextHeader, { messages }: Remains, erased: SeqRanges): Entry[] {
+function entriesOf(
+  header: ContextHeader,
+  { messages, files }: Remains,
+  plan: SalvagePlan,
+): Entry[] {
   const entries: Entry[] = [];
   let writtenMs = header.createdAt;
   for (let seq = 1; seq <= header.lastSeq; seq++) {
     const found = messages.get(seq);
     writtenMs = found?.row.writtenMs ?? writtenMs;
-    const isRemoved = found === undefined || found.isRemoved || found.row.isErased === true;
-    // The erasure of a removed message makes no version, so the tables may lack it unnoticed.
-    // Releases with authors list every erasure, and the author tells whose the next answer is.
-    const mayBeErased = found?.row.author ? holds(erased, seq) : header.erasedVersion > 0;
-    if (found === undefined || (isRemoved && (mayBeErased || found.row.isErased))) {
+    const isRemoved = !holds(plan.current, seq);
+    if (found === undefined || !plan.contents.has(seq)) {
       const message = { ...NO_MESSAGE, givenMs: found?.row.stampMs };
       entries.push({ message, writtenMs, isRemoved, row: null });
       continue;
     }
-    const message = { ...withoutFiles(messageOf(found.row)), givenMs: found.row.stampMs };
+    const message = {
+      ...withoutLostFiles(messageOf(found.row), files),
+      givenMs: found.row.stampMs,
+    };
     // A current message may have its id by now.
     const idText = isRemoved ? NO_CONTENT.idText : message.idText;
     entries.push({ message: { ...message, idText }, writtenMs, isRemoved, row: found.row });
@@ -155,6 +168,7 @@ class Replay {
       this.#write([skipped.write]);
     }
     for (const batch of batchesOf(entries)) {
+      for (const entry of batch) yield* this.#attachFiles(entry);
       this.#add(batch);
       yield;
     }
@@ -169,7 +183,7 @@ class Replay {
     return entries.every(({ row }, i) => row && equalBytes(row.bytes, this.#message(i + 1).bytes));
   }
 
-  result(calls: readonly StoredRow[]): Rebuilt {
+  result(calls: readonly StoredRow[]): Omit<Rebuilt, 'loss'> {
     const original = this.#source.header;
     const { updatedAt, imported, skipTo } = original;
     const isRenumbered = this.#firstVersion > 0;
@@ -184,6 +198,19 @@ class Replay {
     // Revisions that have stayed on the nodes tell the models of early calls.
     const rows = [...this.#written.values()].filter(({ table }) => hasLeft(original, table));
     return { header, rows: [...rows, ...calls] };
+  }
+
+  *#attachFiles({ message, writtenMs }: Entry): Generator<void> {
+    const { context, files } = this.#source;
+    for (const { sha } of [message.partsText, message.metadataText].flatMap(findReferences)) {
+      if (readAttachment(this.#rows, context, sha) !== null) continue;
+      const pieces = files.get(sha) ?? [];
+      const bytes = pieces.reduce((sum, { length }) => sum + length, 0);
+      for (const [piece, content] of pieces.entries()) {
+        this.#apply(writtenMs, { type: 'attach', context, sha, bytes, piece, content });
+        yield;
+      }
+    }
   }
 
   #add(batch: readonly Entry[]): void {

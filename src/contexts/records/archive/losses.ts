@@ -15,13 +15,23 @@ export interface CallPlace {
   readonly lastSeq: number;
 }
 
-/** The rows that the archive's tables have of a context whose image is lost. */
+export interface FoundMessage {
+  readonly row: MessageRow;
+  readonly isRemoved: boolean;
+  /** Its source has the edits and removals up to this version. */
+  readonly asOf: number;
+}
+
+/** What the archive's tables and other images have of a context whose image is lost. */
 export interface Remains {
   /** By seq. */
-  readonly messages: ReadonlyMap<number, { readonly row: MessageRow; readonly isRemoved: boolean }>;
+  readonly messages: ReadonlyMap<number, FoundMessage>;
+  /** The pieces of whole files and large texts, by SHA-256. */
+  readonly files: ReadonlyMap<string, readonly Uint8Array[]>;
   readonly calls: readonly CallPlace[];
-  /** Of the context there. */
+  /** Of the context in the tables. */
   readonly version: number;
+  readonly lastSeq: number;
 }
 
 /** The header with this loss, as far as it has left the nodes, in place of an earlier one. */
