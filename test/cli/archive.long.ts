@@ -19,6 +19,8 @@ const errorOf = async (id: string) =>
   (await call(`${node.url}/v1/contexts/${id}/messages`)).json['error'];
 
 async function status() {
+  const stateOf = async () => (await call(`${node.url}/v1/cluster/archive`)).json['state'];
+  await until('the start', async () => (await stateOf()) !== 'starting');
   const { code, out } = await cli('archive', 'status', '--json');
   const { state, lost } = JSON.parse(out);
   return { code, state, lost };

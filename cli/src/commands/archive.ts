@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { Client } from '../../../sdk/src/index.ts';
 import {
+  isRebuiltInPart,
   lostLines,
   statusLines,
   surplusLine,
@@ -12,12 +13,14 @@ import {
 } from '../archive-survey.ts';
 import { authorize, isJson, printResult } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { note, print, warn } from '../terminal.ts';
+import { note, print, printJson, warn } from '../terminal.ts';
 import { assertConfirmed } from './rm.ts';
 
 const POLL_MS = 250;
 /** Polls for which a node may be starting, or a repair interrupted. */
 const SETTLING_POLLS = 120;
+/** Polls before `status` reports a node as starting: a sound one needs about a second. */
+const STARTING_POLLS = 8;
 /** Polls after which the command says what it waits for. */
 const QUIET_POLLS = 40;
 const PATH = '/cluster/archive';
@@ -48,10 +51,12 @@ export function archive(program: Command): void {
 
 async function showStatus(command: Command): Promise<void> {
   const { client } = await authorize(command);
-  const status = await settledStatus(client);
+  const status = await settledStatus(client, STARTING_POLLS);
+  // The comparison reads every conversation, and may take long or fail.
+  show(command, statusLines(status));
   const lost = isComparable(status) ? (await survey(client, 'losses')).lost : null;
-  const lines = [...statusLines(status), ...(lost === null ? [] : lostLines(lost, status))];
-  printResult(command, { ...status, lost }, lines.join('\n'));
+  if (isJson(command)) printJson({ ...status, lost });
+  else if (lost !== null) print(lostLines(lost, status).join('\n'));
   const isWell = ['ok', 'none'].includes(status.state) && lost?.length === 0;
   if (!isWell) process.exitCode = ExitCode.refused;
 }
@@ -69,12 +74,9 @@ async function adoptArchive(command: Command): Promise<void> {
       'there is no database to adopt: start all nodes with FASTPACA_ARCHIVER_ENABLED=true and DATABASE_URL',
     );
   }
+  show(command, statusLines(status));
   const found = await survey(client, 'losses', 'surplus');
-  const lines = [
-    ...statusLines(status),
-    ...lostLines(found.lost, status),
-    surplusLine(found.surplus),
-  ];
+  const lines = [...lostLines(found.lost, status), surplusLine(found.surplus)];
   await ask(command, lines, 'Make this database the archive, for good?');
   await client.request({ method: 'POST', path: `${PATH}/adopt`, repeat: 'guarded' });
   const adopted = await untilRepaired(client);
@@ -124,18 +126,22 @@ function refusal(message: string): CliError {
 }
 
 /** With --json, standard output has only the result. */
-async function ask(command: Command, lines: readonly string[], question: string): Promise<void> {
+function show(command: Command, lines: readonly string[]): void {
   if (isJson(command)) warn(lines.join('\n'));
   else print(lines.join('\n'));
+}
+
+async function ask(command: Command, lines: readonly string[], question: string): Promise<void> {
+  show(command, lines);
   if (command.opts<{ yes?: true }>().yes !== true) await assertConfirmed(command, question);
 }
 
 function nextSteps({ lost }: Survey): string[] {
-  const shortened = lost.filter((one) => one.recoverable && one.lost_messages > 0);
+  const shortened = lost.filter(isRebuiltInPart);
   const lines: string[] = [];
   if (shortened.length > 0) {
     const ids = shortened.map(({ id }) => JSON.stringify(id)).join(', ');
-    lines.push(`Rebuilt without some messages, and not listed again: ${ids}.`);
+    lines.push(`Rebuilt with the losses above, and not listed again: ${ids}.`);
   }
   if (lost.some(({ recoverable }) => !recoverable)) {
     lines.push(
@@ -146,10 +152,10 @@ function nextSteps({ lost }: Survey): string[] {
 }
 
 /** Nodes that have just started watch their archive before they judge it. */
-async function settledStatus(client: Client): Promise<ArchiveStatus> {
+async function settledStatus(client: Client, pollsMax = SETTLING_POLLS): Promise<ArchiveStatus> {
   for (let polls = 1; ; polls++) {
     const status = await client.request<ArchiveStatus>({ path: PATH });
-    if (status.state !== 'starting' || polls === SETTLING_POLLS) return status;
+    if (status.state !== 'starting' || polls === pollsMax) return status;
     await sleep(POLL_MS);
   }
 }
