@@ -48,6 +48,7 @@ export class Archive {
     const pools = openPools(config);
     const store = new PostgresStore({ config, log, pools, renderMessage: node.renderMessage });
     const watch = new Watch({ store, cluster, node, graceMs: config.graceMs });
+    watch.subscribe({ observed: () => this.#renewIfWrong() });
     const onRollback = (groups: number): void => this.#noteRollback(groups);
     const writers = new Writers({ store, cluster, node, watch, onRollback });
     const indexCleaner = new IndexCleaner({ pool: pools.writes, log });
@@ -157,6 +158,12 @@ export class Archive {
       await this.#options.backlog.trim(() => this.#trimming.isClosed);
       await this.#writers.dropIdleJournals();
     });
+  }
+
+  /** The cause may be a former server or a corrected setting, which only open connections still have. */
+  #renewIfWrong(): void {
+    const { fault, latest } = this.watch;
+    if (fault !== null || latest?.verdict === 'rolled_back') this.#pools.renew();
   }
 
   #noteRollback(groups: number): void {

@@ -1,6 +1,7 @@
 /** Connections to Postgres. Adds to the driver what libpq does: a second try with the other transport. */
 import type { ConnectionOptions } from 'node:tls';
 import pg from 'pg';
+import { within } from '../src/base/pause.ts';
 import {
   parseDatabase,
   TIMEOUT_MS_MAX,
@@ -13,6 +14,8 @@ import { PostgresTls, type Transport } from './tls.ts';
 
 /** For all tries of one connection. */
 const CONNECT_MS = 5000;
+/** A server that has not closed its side by then may be gone. */
+const END_MS = 1000;
 /** The driver gives up a silent server this long after the server itself should have cancelled the statement. */
 const SILENCE_MS = 5000;
 
@@ -64,6 +67,12 @@ export class Connector {
   /** The time limit of a statement; 0: none. */
   get statementMs(): number {
     return this.settings.statementMs ?? this.purpose.statementMs;
+  }
+
+  /** Closes an idle connection, and waits for the end of its backend. Never rejects. */
+  async end(client: pg.Client): Promise<void> {
+    await within(END_MS, client.end(), undefined).catch(() => undefined);
+    this.sockets.get(client)?.destroy();
   }
 
   /**

@@ -38,7 +38,8 @@ SELECT cluster_id AS owner, run, to_json(step) AS step, ${ACCEPTANCE} AS accepta
   (SELECT json_agg(json_build_array(term, count, repair) ORDER BY raft_group) FROM fastpaca_positions) AS groups,
   CASE WHEN run IS NULL THEN (
     SELECT json_agg(greatest(image, extract(epoch FROM loss_accepted_at) * 1000, 0) ORDER BY raft_group)
-    FROM fastpaca_positions LEFT JOIN fastpaca_newest_images USING (raft_group)) END AS images
+    FROM fastpaca_positions LEFT JOIN fastpaca_newest_images USING (raft_group)) END AS images,
+  current_setting('transaction_read_only')::bool AS "isReadOnly"
 FROM fastpaca_archive`;
 
 interface ClaimRow {
@@ -50,6 +51,7 @@ interface ClaimRow {
 interface PositionsRow extends ClaimRow, Pick<Positions, 'acceptance' | 'adoptedBy'> {
   readonly groups: readonly (readonly [number, number, RepairKind | null])[] | null;
   readonly images: readonly number[] | null;
+  readonly isReadOnly: boolean;
 }
 
 /** With `off` or `local`, a commit would not wait for the disk, or for a synchronous standby. */
@@ -116,6 +118,8 @@ export class PostgresStore implements PositionStore<Queryable> {
 
   async #readPrepared(): Promise<Positions> {
     const [row] = (await this.#options.pools.reads.query<PositionsRow>(READ)).rows;
+    // On a former primary, reads get no error. On a role that has become read-only, older connections get none.
+    if (row?.isReadOnly === true) this.#options.pools.renew();
     return row === undefined ? NO_ARCHIVE : positionsOf(row);
   }
 
@@ -162,6 +166,8 @@ export class PostgresStore implements PositionStore<Queryable> {
       to.step,
       adoptedBy,
     ]);
+    // The connections for reads and for writes may have reached different servers.
+    if (moved.rows.length === 0) this.#options.pools.renew();
     return moved.rows.length > 0;
   }
 
@@ -179,8 +185,9 @@ export class PostgresStore implements PositionStore<Queryable> {
         throw error;
       }
     });
-    if (done === null) throw new StaleProof('the archive is not at the expected position');
-    return done.result;
+    if (done !== null) return done.result;
+    this.#options.pools.renew();
+    throw new StaleProof('the archive is not at the expected position');
   }
 
   erase(client: Queryable, erasures: readonly ArchiveErasure[]): Promise<void> {

@@ -121,6 +121,13 @@ export class PostgresServer {
     return copy;
   }
 
+  /** Starts this stopped server as a standby that gets its WAL at that port. */
+  async follow(port: number): Promise<void> {
+    writeFileSync(join(this.dataDir, 'standby.signal'), '');
+    this.settings = [...this.settings, `primary_conninfo=host=127.0.0.1 port=${port} user=postgres`];
+    await this.run();
+  }
+
   /** Crashes this server, and starts it at the same address with the data of `other`, which is removed. */
   async replaceWith(other: PostgresServer): Promise<void> {
     await Promise.all([this.stop('crash'), other.stop('fast')]);

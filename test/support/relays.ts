@@ -10,10 +10,13 @@ import type { NodeProcess } from './processes.ts';
 const READY_FOR_QUERY = 'Z\0\0\0\x05';
 
 /** Returns the address of a relay to `target`. It keeps no process alive. */
-async function relay(target: number, join: (from: Socket, to: Socket) => void): Promise<string> {
+async function relay(
+  target: () => number,
+  join: (from: Socket, to: Socket) => void,
+): Promise<string> {
   const port = await freePort();
   const server = createServer((from) => {
-    const to = connect(target, '127.0.0.1');
+    const to = connect(target(), '127.0.0.1');
     for (const socket of [from, to]) socket.setNoDelay().on('error', () => undefined);
     join(from, to);
   });
@@ -60,12 +63,15 @@ export class Network {
 
   #relayTo(node: NodeProcess): Promise<string> {
     const delayMs = (): number => this.roundTripMs / 2;
-    return relay(node.port, (from, to) => {
-      this.#connections.set(from, { to, node });
-      from.on('close', () => this.#connections.delete(from));
-      forward(to, from, delayMs);
-      void this.#apply(from, to, node).then(() => forward(from, to, delayMs));
-    });
+    return relay(
+      () => node.port,
+      (from, to) => {
+        this.#connections.set(from, { to, node });
+        from.on('close', () => this.#connections.delete(from));
+        forward(to, from, delayMs);
+        void this.#apply(from, to, node).then(() => forward(from, to, delayMs));
+      },
+    );
   }
 
   /** Replaces all earlier cuts. */
@@ -117,23 +123,42 @@ export class ArchiveRelay {
   readonly #traps = new Set<(statement: string, deliver: () => Promise<unknown>) => boolean>();
   readonly #watches = new Set<(statement: string) => Promise<void> | null>();
 
+  #target = 0;
+  /** Open connections, with the port that each leads to. */
+  readonly #ports = new Map<Socket, number>();
+
+  /** As with a name in DNS, open connections stay where they are. */
+  moveTo(target: number): void {
+    this.#target = target;
+  }
+
+  connectionsTo(port: number): number {
+    return [...this.#ports.values()].filter((each) => each === port).length;
+  }
+
   connect(target: number): Promise<string> {
-    return relay(target, (from, to) => {
-      forward(to, from, () => 0);
-      let queue: Promise<unknown> = Promise.resolve();
-      const commits = new Commits();
-      const close = (): void => void queue.then(() => to.end());
-      from.on('close', close).on('data', (bytes: Buffer) => {
-        const text = bytes.toString('latin1');
-        const deliver = () => queue.then(() => sendLast(to, bytes));
-        const committed = commits.add(text);
-        const isHeld = committed !== null && [...this.#traps].some((t) => t(committed, deliver));
-        if (isHeld) return void from.off('close', close).destroy();
-        const due = this.delayMs > 0 ? delay(this.delayMs) : null;
-        const holds = [...this.#watches].map((watch) => watch(text));
-        queue = queue.then(() => Promise.all([due, ...holds])).then(() => to.write(bytes));
-      });
-    });
+    this.moveTo(target);
+    return relay(
+      () => this.#target,
+      (from, to) => {
+        this.#ports.set(from, this.#target);
+        from.on('close', () => this.#ports.delete(from));
+        forward(to, from, () => 0);
+        let queue: Promise<unknown> = Promise.resolve();
+        const commits = new Commits();
+        const close = (): void => void queue.then(() => to.end());
+        from.on('close', close).on('data', (bytes: Buffer) => {
+          const text = bytes.toString('latin1');
+          const deliver = () => queue.then(() => sendLast(to, bytes));
+          const committed = commits.add(text);
+          const isHeld = committed !== null && [...this.#traps].some((t) => t(committed, deliver));
+          if (isHeld) return void from.off('close', close).destroy();
+          const due = this.delayMs > 0 ? delay(this.delayMs) : null;
+          const holds = [...this.#watches].map((watch) => watch(text));
+          queue = queue.then(() => Promise.all([due, ...holds])).then(() => to.write(bytes));
+        });
+      },
+    );
   }
 
   /** Notices statements with all these texts until `end`. `holds`: they wait until then. */

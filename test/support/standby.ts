@@ -82,6 +82,20 @@ export class Standby {
     return this.server;
   }
 
+  /** A planned switchover, which loses nothing. The former primary comes back as a standby. */
+  async switchOver(): Promise<PostgresServer> {
+    const isStreaming = async (): Promise<boolean> =>
+      (await this.#primary.query(`SELECT FROM pg_stat_replication WHERE state = 'streaming'`))
+        .length > 0;
+    await until('the standby to stream', isStreaming, CATCH_UP_MS);
+    // A clean shutdown waits until the standby has all WAL.
+    await this.#primary.stop('fast');
+    this.#link.cut();
+    const promoted = await this.promote();
+    await this.#primary.follow(promoted.port);
+    return promoted;
+  }
+
   /** A failover behind one address: afterwards the primary's port has the standby's data. */
   async takeOver(): Promise<void> {
     await this.#primary.replaceWith(await this.promote());
