@@ -6,6 +6,7 @@ import { zstdDecompressSync } from 'node:zlib';
 import { storedId } from '../../src/contexts/index.ts';
 import { call, type Answer } from '../support/processes.ts';
 import type { Client } from './client.ts';
+import { excusedRows } from './deleted-rows.ts';
 import type { Event } from './journal.ts';
 import { TAIL_KEEP } from './losses.ts';
 import { textMarksIn, type Marker } from './markers.ts';
@@ -13,7 +14,7 @@ import { hasVersion, lineOf, linesOf, logOf, messagesIn, passagesIn, showsLog } 
 import type { Conversation, State } from './model.ts';
 import type { Site } from './site.ts';
 
-const COUNTED = 'SELECT FROM messages WHERE context_id = $1 AND seq <= $2';
+const COUNTED = 'SELECT seq::text AS text FROM messages WHERE context_id = $1 AND seq <= $2';
 const CURRENT = `SELECT convert_from(body, 'UTF8') AS text FROM messages
   WHERE context_id = $1 AND replaced_at_version IS NULL ORDER BY seq`;
 const ALL_TEXTS = `SELECT encode(body, 'escape') || coalesce(parts::text, '') AS text FROM messages
@@ -97,12 +98,16 @@ export async function checkContext(client: Client, chat: Conversation): Promise<
   const json = await checkRead(client, chat, 'context');
   const { erasing, archived_seq: archived = 0, trimmed_seq: trimmed = 0 } = json;
   if (!erasing) for (const { marker } of chat.erasing.splice(0)) marker.release(chat, false);
-  const rows = await client.site.query(COUNTED, storedId(client.tenant, chat.id), archived);
+  const id = storedId(client.tenant, chat.id);
+  const rows = await client.site.query(COUNTED, id, archived);
   if (rows === null) return !erasing;
+  // `checkArchive` tells whether a row that the campaign has deleted must be back.
+  const deleted = client.site.database.deletedIn(id).filter((seq) => seq <= Number(archived));
+  const { size } = new Set([...rows.map(({ text }) => Number(text)), ...deleted]);
   const marks = `archived to ${archived}, trimmed to ${trimmed}, ${rows.length} rows in Postgres`;
   // A failover may take back what was archived, until its repair, but never what was trimmed.
   const promised = client.site.database.isWholeSince(since) ? archived : trimmed;
-  const isBehind = Number(trimmed) <= rows.length && Number(promised) <= rows.length;
+  const isBehind = Number(trimmed) <= size && Number(promised) <= size;
   assert.ok(isBehind, `watermark ahead of the archive: ${chat.name} is ${marks}`);
   if (rows.length > 0) client.journal.count('watermark');
   return !erasing;
@@ -137,8 +142,13 @@ export async function checkArchive(client: Client, chat: Conversation): Promise<
   await client.journal.until(`Postgres to hold ${chat.name}, ${logOf(chat.state)}`, async () => {
     // This fails at once if the only copy of a message is wrong.
     await checkRead(client, chat, 'log');
-    const rows = await client.site.query(CURRENT, storedId(client.tenant, chat.id));
-    return rows?.map(({ text }) => lineOf(JSON.parse(text))).join() === linesOf(chat.state).join();
+    const id = storedId(client.tenant, chat.id);
+    const rows = await client.site.query(CURRENT, id);
+    const excused = await excusedRows(client.site, id);
+    if (rows === null || excused === null) return false;
+    const messages = chat.state.messages.filter(({ seq }) => !excused.includes(seq));
+    const lines = rows.map(({ text }) => lineOf(JSON.parse(text)));
+    return lines.join() === linesOf({ ...chat.state, messages }).join();
   });
   client.journal.count('archive equals log');
 }

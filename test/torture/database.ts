@@ -1,5 +1,6 @@
 /** The archive's Postgres behind PgBouncer, and the campaign's own connections to its primary. */
 import pg from 'pg';
+import { isBlocked } from '../../archiver/postgres.ts';
 import { PgBouncer } from '../support/pgbouncer.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { Standby } from '../support/standby.ts';
@@ -12,19 +13,21 @@ function poolOf({ url }: PostgresServer): pg.Pool {
 }
 
 export class Database {
-  readonly pooler: PgBouncer;
+  /** The seqs of the messages that the campaign has deleted, by context. They may have returned. */
+  readonly deleted = new Map<string, readonly number[]>();
+  #pooler: PgBouncer;
   #primary: PostgresServer;
   #pool: pg.Pool;
-  /** Former primaries and standbys too, because a violation may end a round in a failover. */
-  readonly #servers = new Set<PostgresServer | Standby>();
+  /** Former primaries, standbys and poolers too, because a violation may end a round in a failover. */
+  readonly #servers = new Set<PostgresServer | Standby | PgBouncer>();
   #isRolledBack = false;
   #repairedAt = 0;
 
   private constructor(primary: PostgresServer, pooler: PgBouncer) {
-    this.pooler = pooler;
+    this.#pooler = pooler;
     this.#primary = primary;
     this.#pool = poolOf(primary);
-    this.#servers.add(primary);
+    this.#servers.add(primary).add(pooler);
   }
 
   static async start(): Promise<Database> {
@@ -34,6 +37,14 @@ export class Database {
 
   get primary(): PostgresServer {
     return this.#primary;
+  }
+
+  get pooler(): PgBouncer {
+    return this.#pooler;
+  }
+
+  deletedIn(context: string): readonly number[] {
+    return this.deleted.get(context) ?? [];
   }
 
   /** Passes neither relay nor pooler. Returns null while Postgres is down. */
@@ -46,6 +57,23 @@ export class Database {
     }
   }
 
+  /** Runs a transaction that shuts all others out of the table. False if a lock was in its way. */
+  async withLock(table: string, work: (client: pg.Client) => Promise<unknown>): Promise<boolean> {
+    const client = new pg.Client(this.#primary.url).on('error', () => undefined);
+    await client.connect();
+    try {
+      await client.query(`BEGIN; SET LOCAL lock_timeout = '300ms'; LOCK ${table}`);
+      await work(client);
+      await client.query('COMMIT');
+      return true;
+    } catch (error) {
+      if (isBlocked(error)) return false;
+      throw error;
+    } finally {
+      await client.end();
+    }
+  }
+
   async addStandby(): Promise<Standby> {
     const standby = await Standby.of(this.#primary);
     this.#servers.add(standby);
@@ -55,6 +83,17 @@ export class Database {
   /** Makes a promoted standby the primary of the checks. The pooler is switched apart. */
   rollBackTo(promoted: PostgresServer): void {
     this.#isRolledBack = true;
+    this.#checkAt(promoted);
+  }
+
+  /** The same for a standby that has lost nothing. It gets a pooler of its own, and the former one stays. */
+  async switchTo(promoted: PostgresServer): Promise<void> {
+    this.#checkAt(promoted);
+    this.#pooler = await PgBouncer.start(promoted);
+    this.#servers.add(this.#pooler);
+  }
+
+  #checkAt(promoted: PostgresServer): void {
     void this.#pool.end();
     this.#primary = promoted;
     this.#pool = poolOf(promoted);
@@ -72,7 +111,7 @@ export class Database {
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.pooler.remove(), ...[...this.#servers].map((one) => one.remove())]);
+    await Promise.all([...this.#servers].map((one) => one.remove()));
     await this.#pool.end();
   }
 }

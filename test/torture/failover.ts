@@ -72,11 +72,11 @@ export async function failOver(plan: Plan): Promise<void> {
     journal.count('failover with a killed node');
     plan.start(victim);
   }
-  await awaitRepair(plan, had);
+  await awaitRepair(plan, withoutDeleted(plan, had));
 }
 
 /** After a start or another fault, the nodes may pause before they write to Postgres again. */
-async function awaitFlush({ journal, query }: Site): Promise<void> {
+export async function awaitFlush({ journal, query }: Site): Promise<void> {
   const newest = async () => (await query(NEWEST_MESSAGE))?.[0]?.text;
   const before = await newest();
   await journal.until('a flush', async () => ((await newest()) ?? before) !== before);
@@ -109,6 +109,16 @@ async function crashAhead(plan: Plan, standby: Standby, course: Course): Promise
 async function lastTablesOf(former: PostgresServer): Promise<Tables> {
   await former.run();
   return tablesOf(former).finally(() => former.remove());
+}
+
+/** A row that the campaign has deleted need only return before a trim or a cooling. */
+function withoutDeleted({ database }: Site, tables: Tables): Tables {
+  return new Map(
+    [...tables].map(([id, context]) => {
+      const messages = context.messages.filter(({ seq }) => !database.deletedIn(id).includes(seq));
+      return [id, { ...context, messages }];
+    }),
+  );
 }
 
 async function awaitRepair(site: Site, had: Tables): Promise<void> {

@@ -5,7 +5,9 @@ import manifest from '../../package.json' with { type: 'json' };
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
 import { call, type ClusterView, type NodeProcess } from '../support/processes.ts';
+import { deleteRows } from './deleted-rows.ts';
 import { failOver } from './failover.ts';
+import { switchOverLate } from './late-address.ts';
 import { playPeak } from './peak.ts';
 import { viewOf, type Site } from './site.ts';
 import { shrinkDisk } from './small-disk.ts';
@@ -167,6 +169,8 @@ const INJECT = {
   'peak-kill': (plan) => playPeak(plan, () => kill(plan, [plan.victim], true).then(plan.last)),
   'small-disk': shrinkDisk,
   failover: failOver,
+  'late-address': switchOverLate,
+  'deleted-rows': deleteRows,
   drain,
 } satisfies Record<string, (plan: Plan) => Promise<void>>;
 

@@ -72,7 +72,11 @@ const FAILOVER_COURSES = [
   ...(['failover called off'] as const),
 ];
 const FAILOVERS = [...FAILOVER_COURSES, ...LOSSES, 'failover repaired' as const];
-const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, FAILOVERS, CHECKS, FEED_CHECKS].flat();
+const MISHAPS = [
+  ...(['message deleted', 'image deleted', 'words truncated'] as const),
+  ...(['deleted rows are made up for', 'late address followed'] as const),
+];
+const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, FAILOVERS, MISHAPS, CHECKS, FEED_CHECKS].flat();
 const OPTIONAL = new Set<Event>([...FAILOVER_COURSES, 'feed reports a restore']);
 export const REQUIRED = EVENTS.filter((event) => !OPTIONAL.has(event));
 export type Event = (typeof EVENTS)[number];
@@ -208,6 +212,7 @@ export class Journal {
       [row('Operation', 'Done'), '|---|--:|', ...OPERATIONS.map(counted)].join('\n'),
       [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
       [row('Failovers', 'Count'), '|---|--:|', ...FAILOVERS.map(counted)].join('\n'),
+      [row('Postgres', 'Count'), '|---|--:|', ...MISHAPS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
       [row('Feed', 'Count'), '|---|--:|', ...FEED_CHECKS.map(counted)].join('\n'),
       `Faults waited for: ${this.#overdue.join(', ') || 'nothing'}.`,

@@ -15,6 +15,7 @@ import {
   checkSummary,
   readsOf,
 } from './checks.ts';
+import { checkDeletedRows } from './deleted-rows.ts';
 import { faultsFor, injectFaults, type Fault } from './faults.ts';
 import { FeedReader } from './feed-reader.ts';
 import { changeEveryWay } from './feed-workload.ts';
@@ -57,7 +58,10 @@ async function checkFiles(site: Site): Promise<void> {
     const [line] = DAMAGE.exec(log) ?? [];
     assert.ok(line === undefined, `${node.name} has lost or damaged data: ${line}`);
     if (!log.includes('"type":"archive_rolled_back"')) continue;
-    const hasFailedOver = site.journal.faults.has('failover');
+    // After a switchover, a node may read from the former primary while that lags.
+    const hasFailedOver = ['failover', 'late-address'].some((kind) =>
+      site.journal.faults.has(kind),
+    );
     assert.ok(hasFailedOver, `false alarm: ${node.name} reports a rollback before any failover`);
     site.journal.count('rollback in a log');
   }
@@ -119,7 +123,9 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   };
   const end = performance.now() + minutes * 60_000;
   const isDue = (): boolean => {
-    const open = journal.missing.filter((event) => !/^(replica|listing|job)/.test(event));
+    const open = journal.missing.filter(
+      (event) => !/^(replica|listing|job|deleted rows)/.test(event),
+    );
     const isOpen = open.some((event) => awaits?.includes(event));
     const isWhole = !isOpen && faults.every((kind) => journal.faults.has(kind));
     return performance.now() > end + (isWhole || !awaits ? 0 : EXTRA_MINUTES * 60_000);
@@ -155,6 +161,7 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
 
   for (const writer of everybody) await compareAtEnd(writer);
   await Promise.all(feeds.map((feed) => feed.compareWithListing()));
+  await checkDeletedRows(site);
   await checkFiles(site);
   await awaitArchiveJobs(site);
   for (const { url } of nodes) await history.check(url);
