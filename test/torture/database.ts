@@ -13,8 +13,11 @@ function poolOf({ url }: PostgresServer): pg.Pool {
 }
 
 export class Database {
-  /** The seqs of the messages that the campaign has deleted, by context. They may have returned. */
-  readonly deleted = new Map<string, readonly number[]>();
+  /** Seqs and numbers of the rows that the campaign has deleted, by context. They may have returned. */
+  readonly deleted = {
+    messages: new Map<string, readonly number[]>(),
+    fastpaca_images: new Map<string, readonly number[]>(),
+  };
   #pooler: PgBouncer;
   #primary: PostgresServer;
   #pool: pg.Pool;
@@ -44,7 +47,7 @@ export class Database {
   }
 
   deletedIn(context: string): readonly number[] {
-    return this.deleted.get(context) ?? [];
+    return this.deleted.messages.get(context) ?? [];
   }
 
   /** Passes neither relay nor pooler. Returns null while Postgres is down. */
@@ -62,7 +65,7 @@ export class Database {
     const client = new pg.Client(this.#primary.url).on('error', () => undefined);
     await client.connect();
     try {
-      await client.query(`BEGIN; SET LOCAL lock_timeout = '300ms'; LOCK ${table}`);
+      await client.query(`BEGIN; SET LOCAL lock_timeout = '900ms'; LOCK ${table}`);
       await work(client);
       await client.query('COMMIT');
       return true;
