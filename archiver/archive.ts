@@ -54,6 +54,7 @@ export class Archive {
     const pools = openPools(config);
     const store = new PostgresStore({ config, log, pools, renderMessage: node.renderMessage });
     const watch = new Watch({ store, cluster, node, graceMs: config.graceMs });
+    watch.subscribe({ observed: () => this.#renewIfWrong() });
     const onRollback = (groups: number): void => this.#noteRollback(groups);
     const writers = new Writers({ store, cluster, node, watch, onRollback });
     const missing = new MissingRows({
@@ -206,6 +207,12 @@ export class Archive {
     const fields = { type: 'archive_rows_missing', context_id: context };
     this.#options.log.warn(fields, 'Postgres lacks rows of a context, which the nodes write again');
     this.flushes.wake();
+  }
+
+  /** The cause may be a former server or a corrected setting, which only open connections still have. */
+  #renewIfWrong(): void {
+    const { fault, latest } = this.watch;
+    if (fault !== null || latest?.verdict === 'rolled_back') this.#pools.renew();
   }
 
   #noteRollback(groups: number): void {
