@@ -12,6 +12,7 @@ import { IMAGES_SCHEMA } from './images/schema.ts';
 import { CALL_CHARGES, CALL_SOURCES, CALLS_SCHEMA } from './model-calls.ts';
 import { POSITIONS_SCHEMA } from './positions/schema.ts';
 import { ArchiveSetupError, type Queryable } from './postgres.ts';
+import { LOST_WORDS } from './repair/lost-words.ts';
 import { COMPRESSED_WORDS, FASTER_WORDS, FOLDED_WORDS, LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
 import { VIEWS } from './views.ts';
 
@@ -100,13 +101,13 @@ ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
 /** The index + 1 is the schema version. Views that SWITCH_VIEWS creates are left out; version 3 changed only those. */
-export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA, FOLDED_WORDS, FASTER_WORDS];
+export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA, FOLDED_WORDS, `${FASTER_WORDS};${LOST_WORDS}`];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 /** The schema at which a rolling upgrade begins. Its views serve until facts/backfill.ts switches them. */
 const ROLLING_SCHEMA = 7;
 const FOLDING_SCHEMA = MIGRATIONS.indexOf(FOLDED_WORDS) + 1;
-/** A node that may not migrate works from this schema on. Later migrations only save time. */
+/** A node that may not migrate works from this schema on. It needs nothing of later migrations. */
 const SCHEMA_VERSION_MIN = FOLDING_SCHEMA;
 
 /**

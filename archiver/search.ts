@@ -132,7 +132,7 @@ BEGIN
 END $$`;
 
 /** Messages in one row of `fastpaca_unindexed`, at most. */
-const RANGE_MESSAGES = 256;
+export const RANGE_MESSAGES = 256;
 /** Part of the statement of a flush; `inserted` are its messages. */
 export const LIST_UNINDEXED = `
   INSERT INTO fastpaca_unindexed (context_id, from_seq, to_seq) SELECT context_id, min(seq), max(seq) FROM inserted GROUP BY context_id, seq / ${RANGE_MESSAGES}`;

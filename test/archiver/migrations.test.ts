@@ -20,7 +20,7 @@ test('a change of the schema needs a new migration', () => {
       'b62fb15d',
       'e64205e2',
       'd543ea53',
-      'c47512d5',
+      '12539983',
       '51edaa6d',
     ],
   );
