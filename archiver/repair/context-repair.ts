@@ -23,15 +23,41 @@ import { readOwn } from './own-rows.ts';
 import { erasedAmong, readSlice, START } from './slices.ts';
 
 /** A rollback may end in the middle of an erasure. */
-const HAS_REMAINS = `
-SELECT FROM contexts WHERE id = $1 AND incarnation <= $2 AND (status <> 'purged'
-  OR EXISTS (SELECT FROM messages WHERE context_id = $1)
-  OR EXISTS (SELECT FROM fastpaca_images WHERE context_id = $1)
-  OR EXISTS (SELECT FROM model_calls WHERE context_id = $1))`;
+const WITH_REMAINS = `
+SELECT n.id FROM unnest($1::text[], $2::int8[]) AS n(id, purged_at) WHERE (
+  SELECT status <> 'purged'
+    OR EXISTS (SELECT FROM messages WHERE context_id = n.id)
+    OR EXISTS (SELECT FROM fastpaca_images WHERE context_id = n.id)
+    OR EXISTS (SELECT FROM model_calls WHERE context_id = n.id)
+  FROM contexts c WHERE c.id = n.id AND incarnation <= n.purged_at)`;
 
 const STATE_BEFORE = `
 SELECT version::float8, last_seq::float8 AS "lastSeq" FROM contexts
 WHERE id = $1 AND incarnation = $2 AND status <> 'purged' AND version < $3`;
+
+export interface EndedLife {
+  readonly context: string;
+  readonly purgedAt: number;
+}
+
+/** The last life of this id that was purged, if there was one. */
+export function endedLife(context: string, header: ContextHeader | undefined): EndedLife | null {
+  if (header === undefined) return null;
+  const incarnation = incarnationOf(header);
+  // The life before a restore was purged.
+  if (isVisible(header)) return incarnation > 0 ? { context, purgedAt: incarnation - 1 } : null;
+  // An unfinished fork was never archived, so rows with its id are not its own.
+  if (header.forkedFrom !== null) return null;
+  // An unfinished restore follows a purge.
+  return { context, purgedAt: header.status === 'copying' ? header.createdAt : incarnation };
+}
+
+/** The contexts of which the archive still has something from these lives. */
+export async function withRemains(db: Queryable, lives: readonly EndedLife[]): Promise<string[]> {
+  if (lives.length === 0) return [];
+  const values = [lives.map(({ context }) => context), lives.map(({ purgedAt }) => purgedAt)];
+  return (await db.query<{ id: string }>(WITH_REMAINS, values)).rows.map(({ id }) => id);
+}
 
 interface ContextRepairOptions extends Pick<ArchiveOptions, 'log'> {
   readonly node: ArchiveNode;
@@ -51,23 +77,16 @@ export class ContextRepair {
   /** Yields after each slice. */
   async *run(): AsyncGenerator<void> {
     const header = this.#header();
-    if (header === undefined) return;
-    const incarnation = incarnationOf(header);
-    // An unfinished fork was never archived, so rows with its id are not its own.
-    if (!isVisible(header) && header.forkedFrom !== null) return;
-    // An unfinished restore follows a purge.
-    const purgedAt = header.status === 'copying' ? header.createdAt : incarnation;
-    if (!isVisible(header)) return await this.#erasePurged(purgedAt);
-    // The life before a restore was purged.
-    if (incarnation > 0) await this.#erasePurged(incarnation - 1);
+    const ended = endedLife(this.#context, header);
+    if (ended !== null) await this.#erasePurged(ended);
+    if (!isVisible(header)) return;
     await this.#repeatErasures(header);
-    yield* this.#rewrite(incarnation);
+    yield* this.#rewrite(incarnationOf(header));
   }
 
-  async #erasePurged(purgedAt: number): Promise<void> {
-    const context = this.#context;
-    const { rows } = await this.#client.query(HAS_REMAINS, [context, purgedAt]);
-    if (rows.length > 0)
+  async #erasePurged(life: EndedLife): Promise<void> {
+    const { context, purgedAt } = life;
+    if ((await withRemains(this.#client, [life])).length > 0)
       await this.#erase([archiveErasure('context', { context, incarnation: purgedAt })]);
   }
 

@@ -1,5 +1,6 @@
 /**
- * Writes whole groups to the archive again, after an acceptance or a rollback beyond their journal.
+ * Compares whole groups with the archive, and writes the contexts that differ again: after an
+ * acceptance, or a rollback beyond their journal.
  * The flush loop calls `step` in its pauses, and flushes a group only when its repair is done.
  * Postgres has the repairs that are due, so one begins again after a failure, or under a new leader.
  */
@@ -11,10 +12,13 @@ import type { GroupWriter } from '../positions/group-writer.ts';
 import type { Queryable } from '../postgres.ts';
 import { provedClient, type PostgresWriters } from '../proved-client.ts';
 import { ContextRepair } from './context-repair.ts';
+import { differingContexts } from './differences.ts';
 import { settleLosses } from './losses.ts';
+import { changesFor, compare, summariesOf } from './surplus-changes.ts';
 import { deleteSurplus, deleteUnknown } from './surplus.ts';
 
-const PAGE = 500;
+/** Contexts that one transaction compares. Erasures of all groups wait for it. */
+const PAGE = 200;
 
 /** Earlier releases told operators to count these rows. */
 const DONE = `
@@ -80,7 +84,7 @@ export class Repair {
     for (let from = {}; ;) {
       const page = await node.storage.contexts(writer.group, { ...from, limit: PAGE });
       const contexts = page.map(({ context }) => context);
-      for (const context of contexts) {
+      for (const context of await this.#differing(writer, contexts)) {
         if (!writer.isLive) return;
         if (writer.repair === 'adoption') await deleteSurplus(client, context, node);
         yield* new ContextRepair(client, context, this.#options).run();
@@ -90,6 +94,7 @@ export class Repair {
         await settleLosses(client, contexts, node);
       if (page.length < PAGE) break;
       from = { after: contexts.at(-1) };
+      yield;
     }
     const finish = async (last: Queryable): Promise<void> => {
       await last.query(DONE, [writer.group]);
@@ -98,4 +103,30 @@ export class Repair {
     await writers.transact([writer], finish, null);
     yield;
   }
+
+  /** It moves the group's position, so a rollback of what it has seen ends the repair. */
+  async #differing(writer: GroupWriter, contexts: readonly string[]): Promise<string[]> {
+    const { node, writers } = this.#options;
+    if (contexts.length === 0) return [];
+    return writers.transact([writer], async (db) => {
+      const differing = await differingContexts(db, contexts, node);
+      const others = contexts.filter((context) => !differing.has(context));
+      const surplus = writer.repair === 'adoption' ? await withSurplus(db, others, node) : [];
+      return [...differing, ...surplus];
+    });
+  }
+}
+
+async function withSurplus(
+  db: Queryable,
+  contexts: readonly string[],
+  node: ArchiveNode,
+): Promise<string[]> {
+  const found: string[] = [];
+  for (const summary of await summariesOf(db, contexts, node)) {
+    const compared = await compare(db, summary, node);
+    if (compared !== null && (await changesFor(summary, compared).next()).done !== true)
+      found.push(summary.context);
+  }
+  return found;
 }
