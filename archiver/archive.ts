@@ -1,5 +1,6 @@
 /** An open archive: connects its parts, and runs the erasures of the jobs. */
 import { randomUUID } from 'node:crypto';
+import { ApiError } from '../src/base/errors.ts';
 import { Job } from '../src/base/job.ts';
 import type { ArchiveErasure } from '../src/contexts/records/index.ts';
 import { withoutErased } from './archived-rows.ts';
@@ -25,6 +26,7 @@ import { stillMsOf, tickMsOf, WatchLoop } from './watch-loop.ts';
 
 /** Erasures in one transaction. */
 const ERASURES_AT_ONCE = 64;
+const NOT_JOINED = 'This node has not joined its cluster yet. Try again later.';
 
 export class Archive {
   readonly reader: ArchiveReader;
@@ -171,7 +173,8 @@ export class Archive {
 
   async #isUpToDate(parts: UpToDateParts): Promise<boolean> {
     const { fault, owner } = this.watch;
-    if (fault !== null) throw new ArchiveSetupError(FAULTS[fault]);
-    return owner !== null && isUpToDate(owner, parts);
+    if (owner === null) throw new ApiError('archive_unavailable', NOT_JOINED);
+    if (fault !== null && fault !== 'behind') throw new ArchiveSetupError(FAULTS[fault]);
+    return (await isUpToDate(owner, parts)) && fault === null;
   }
 }

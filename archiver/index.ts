@@ -28,7 +28,7 @@ export { NO_FINDINGS, sumOf, surveyLosses, surveySurplus, withTables, type Findi
 export { settleLosses } from './repair/losses.ts';
 export type { Queryable } from './postgres.ts';
 export { callsFrom, withPrices } from './model-calls.ts';
-export type { SearchHit, SearchQuery } from './search.ts';
+export type { ArchivedHit, ConfirmHits, SearchHit, SearchQuery } from './search.ts';
 export type { StoredImage } from './images/store.ts';
 export { StaleProof, type AckedGroup, type Report } from './positions/ports.ts';
 export { ackedHere } from './positions/up-to-date.ts';

@@ -211,10 +211,11 @@ const HAS_FIELD_OR_APP = `${HAS_FIELD} OR f.key = '${APP_FIELD}' AND fastpaca_st
 const EXACT_FLOATS = `set_config('extra_float_digits', '3', true) IS NOT NULL`;
 const find = (hasMetadata: string, rows = ALL_ROWS): string => `
 SELECT context_id AS context, seq::float8 AS seq, score, round(extract(epoch FROM inserted_at) * 1000)::float8 AS "insertedAt",
+  json_build_object('editedAt', round(extract(epoch FROM edited_at) * 1000), 'createdAt', round(extract(epoch FROM created_at) * 1000), 'incarnation', incarnation) AS origin,
   coalesce(fastpaca_unescaped(content), '') AS snippet
 FROM (
   SELECT page.*, left(fastpaca_texts(parts), ${TEXT_MAX}) AS content FROM (
-    SELECT m.context_id, m.seq, m.inserted_at, m.parts, ts_rank(w.words, fastpaca_query($1))::float8 AS score
+    SELECT m.context_id, m.seq, m.inserted_at, m.edited_at, c.created_at, c.incarnation, m.parts, ts_rank(w.words, fastpaca_query($1))::float8 AS score
     FROM ${rows}
     WHERE w.words @@ fastpaca_query($1) AND c.status <> 'purged'
       AND (m.replaced_at_version IS NULL OR (SELECT ${IS_BRANCH} FROM fastpaca_labels l WHERE l.context_id = m.context_id))
@@ -246,7 +247,7 @@ SELECT FROM (
   SELECT words FROM message_words TABLESAMPLE SYSTEM (least(100, 100.0 * ${SAMPLE_BYTES} / (pg_relation_size('message_words') + 1))) REPEATABLE (0) LIMIT ${SAMPLE_ROWS}
 ) AS sample HAVING avg((words @@ fastpaca_query($1))::int) >= ${COMMON_SHARE}`;
 
-const REPAIRING = 'The archive may have erased text until it is repaired, or until the nodes have checked it. Try again later.';
+const REPAIRING = 'The archive lacks recent changes, and a result of this search may be erased text. Narrow the search, or try again after the archive is repaired.';
 const NO_ANSWER = 'The archive (Postgres) did not answer. Try again later.';
 
 export interface SearchHit {
@@ -257,6 +258,15 @@ export interface SearchHit {
   readonly insertedAt: number;
   readonly snippet: string;
 }
+
+/** A hit, with the times that tell its message from another one at the same place. */
+export interface ArchivedHit extends SearchHit {
+  /** Of the message, and of its context. */
+  readonly origin: { readonly editedAt: number | null; readonly createdAt: number | null; readonly incarnation: number };
+}
+
+/** Whether the nodes still have all these hits. */
+export type ConfirmHits = (hits: readonly ArchivedHit[]) => Promise<boolean>;
 
 export interface SearchQuery {
   /** Each must occur. */
@@ -300,20 +310,30 @@ export class ArchiveSearch {
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now: () => performance.now() });
   }
 
-  /** Best matches first, the newest of equal ones. Throws ApiError archive_unavailable, and invalid_request for a text that Postgres refuses. */
-  async find({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<readonly SearchHit[]> {
+  /**
+   * Best matches first, the newest of equal ones. While the archive is not up to date, it answers only with hits that `confirm` accepts.
+   * Throws ApiError archive_unavailable, and invalid_request for a text that Postgres refuses.
+   */
+  async find(query: SearchQuery, confirm?: ConfirmHits): Promise<readonly SearchHit[]> {
+    const { hits, isUpToDate } = await this.findArchived(query);
+    const mayShow = isUpToDate || (await confirm?.(hits)) === true;
+    if (!mayShow) throw new ApiError('archive_unavailable', REPAIRING);
+    return hits.map(({ origin: _origin, ...hit }) => ({ ...hit, snippet: snippetOf(hit.snippet, query.phrases) }));
+  }
+
+  private async findArchived({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<{ hits: readonly ArchivedHit[]; isUpToDate: boolean }> {
     if (!this.breaker.enter()) throw new ApiError('archive_unavailable', NO_ANSWER);
     try {
-      if (!(await this.isUpToDate())) throw new ApiError('archive_unavailable', REPAIRING);
+      const isUpToDate = await this.isUpToDate();
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
       const isFiltered = prefix !== '' || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
       const isSmall = prefix !== '' && (await this.pool.query(IS_LARGE_PREFIX, [prefix])).rows.length === 0;
       const isCommon = isFiltered && !isSmall && (await this.pool.query(IS_COMMON, [phrases])).rows.length > 0;
       const plans = metadata.some(([key]) => key === APP_FIELD) ? PLANS_WITH_APP : PLANS;
       const planned = isCommon ? plans.byContexts : plans.byWords;
-      const { rows } = await this.pool.query<SearchHit>(isSmall ? plans.inPrefix : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
+      const { rows } = await this.pool.query<ArchivedHit>(isSmall ? plans.inPrefix : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
-      return rows.map((hit) => ({ ...hit, snippet: snippetOf(hit.snippet, phrases) }));
+      return { hits: rows, isUpToDate };
     } catch (error) {
       if (error instanceof ApiError || error instanceof ArchiveSetupError) {
         this.breaker.succeeded();

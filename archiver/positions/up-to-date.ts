@@ -1,7 +1,12 @@
-/** Whether the database has every acknowledged write. Until it has, it may show erased text. */
+/**
+ * Whether the database has every acknowledged write. Until it has, it may show erased text, and the
+ * nodes must confirm each hit of a search.
+ */
 import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { archiveState, NO_POSITION, precedes } from '../../src/contexts/records/index.ts';
+import { ArchiveSetupError } from '../postgres.ts';
 import type { AckedGroup, ArchiveCluster, ArchiveGroups, PositionStore } from './ports.ts';
+import { FAULTS } from './verdict.ts';
 
 export interface UpToDateParts {
   readonly store: Pick<PositionStore<unknown>, 'read'>;
@@ -9,14 +14,20 @@ export interface UpToDateParts {
   readonly node: Pick<ArchiveGroups, 'groups' | 'hosts' | 'groupRows'>;
 }
 
-/** Needs one replica of each group, and no quorum. Throws errors of Postgres. */
+/**
+ * Needs one replica of each group, and no quorum. Throws errors of Postgres, and ArchiveSetupError
+ * if the database is not the cluster's.
+ */
 export async function isUpToDate(owner: string, parts: UpToDateParts): Promise<boolean> {
   const { store, cluster } = parts;
   const step = cluster.record()?.confirmed?.step ?? 0;
   const groups = await ackedInCluster(parts);
-  if (groups === null) return false;
   const found = await store.read(owner);
-  if (found.owner !== owner || (found.cluster?.step ?? 0) < step) return false;
+  if (found.owner !== owner)
+    throw new ArchiveSetupError(found.owner === null ? FAULTS.empty : FAULTS.foreign);
+  if (groups === null || (found.cluster?.step ?? 0) < step) return false;
+  // Until a keeper takes up an adoption, the positions may be those of another cluster.
+  if (found.acceptance !== null) return false;
   // A repair moves the position first, and repeats older erasures later.
   if (found.groups.some(({ repair }) => repair !== null)) return false;
   return groups.every(({ group, acked }) => !precedes(found.groups[group] ?? NO_POSITION, acked));

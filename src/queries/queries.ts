@@ -125,7 +125,8 @@ export interface MessageExport {
 
 /** A read as it is sent to a node that hosts the context's group. */
 export type ReadVerb =
-  | ({ readonly verb: 'get' } & AsValue)
+  /** `withIncarnation`: adds that field to the JSON. */
+  | ({ readonly verb: 'get'; readonly withIncarnation?: boolean } & AsValue)
   /** Settings and their revision in the form of decodeSettings, for read-modify-write. */
   | { readonly verb: 'settings' }
   /** One current message, by seq or, if that is 0, by the client's id. */

@@ -1,7 +1,7 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
-import { authoredPage, ownershipOf, shareOf, type AuthoredQuery, currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { authoredPage, ownershipOf, shareOf, type AuthoredQuery, currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, incarnationOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -42,7 +42,7 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(one(log, verb));
     case 'get':
       if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(config, header) };
-      return plain(Buffer.concat([renderContext(id, config, header, needsCompaction(config, header.window.tokens, header)), LINE_END]));
+      return plain(contextJson(log, config, verb));
     case 'settings':
       return plain(encodeSettings(config, header.configRevision));
     case 'tail':
@@ -76,6 +76,11 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
     case 'stored_attachments':
       return plain(Buffer.from(encodeStoredAttachments(storedAttachments(rows, id, verb.shas))));
   }
+}
+
+function contextJson({ id, header }: Log, config: ContextConfig, { withIncarnation }: Extract<ReadVerb, { verb: 'get' }>): Buffer {
+  const json = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
+  return Buffer.concat([withIncarnation === true ? withField(json, 'incarnation', `${incarnationOf(header)}`) : json, LINE_END]);
 }
 
 function encodeSettings(config: ContextConfig, revision: number): Buffer {

@@ -1,11 +1,12 @@
 /** GET /v1/search: full text of the archive, as pages of JSON. */
-import type { SearchHit, SearchQuery } from '../../archiver/index.ts';
+import type { ConfirmHits, SearchHit, SearchQuery } from '../../archiver/index.ts';
 import { plainId } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
 import { phrasesIn } from '../messages/phrases.ts';
 import { readCursor, writeCursor, timestamp, toJson } from '../queries/index.ts';
 import { withoutWords } from '../ranking/index.ts';
+import { confirmHits, type HitReads } from './confirm-hits.ts';
 
 /** Searches that this node runs at a time, and those of one client. */
 const SEARCHES_AT_ONCE_MAX = 2;
@@ -23,12 +24,17 @@ interface SearchRequest extends Pick<SearchQuery, 'prefix' | 'metadata' | 'limit
 type Place = Omit<SearchHit, 'snippet'>;
 
 export class Search {
-  private readonly archive: { find(query: SearchQuery): Promise<readonly SearchHit[]> } | null;
+  private readonly archive: { find(query: SearchQuery, confirm?: ConfirmHits): Promise<readonly SearchHit[]> } | null;
+  private readonly nodes: HitReads | undefined;
   private readonly queue: FairQueue;
 
-  /** `archive` null: this node has none. Searches can be slow, so they leave one of several `connections` to other reads. */
-  constructor(archive: Search['archive'], connections = Infinity) {
+  /**
+   * `archive` null: this node has none. Searches can be slow, so they leave one of several `connections` to other reads.
+   * Without `nodes`, only an archive that is up to date is searched.
+   */
+  constructor(archive: Search['archive'], connections = Infinity, nodes?: HitReads) {
     this.archive = archive;
+    this.nodes = nodes;
     this.queue = new FairQueue({
       what: 'searches',
       running: Math.max(1, Math.min(SEARCHES_AT_ONCE_MAX, connections - 1)),
@@ -40,13 +46,14 @@ export class Search {
 
   /** The answer's body. Throws ApiError archive_off, archive_unavailable, overloaded, and invalid_request for a wrong query. */
   async page({ text, prefix, metadata, limit, cursor, range }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
-    const { archive } = this;
+    const { archive, nodes } = this;
     if (archive === null) throw new ApiError('archive_off', 'Searches read the archive, which is off. Set FASTPACA_ARCHIVER_ENABLED and DATABASE_URL on every node, or use /v1/search/recent.');
     const phrases = phrasesOf(text);
     const query = [text, metadata, ...(prefix === '' ? [] : [prefix]), ...(range === undefined ? [] : [range])];
     const after = cursor === null ? null : readCursor(cursor, query, isPlace);
+    const confirm: ConfirmHits | undefined = nodes && ((hits) => confirmHits(hits, { reads: nodes.reads, timeoutMs: nodes.timeoutMs, metadata, client }));
     // One more tells whether there is a next page.
-    const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, range, after, limit: limit + 1 }));
+    const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, range, after, limit: limit + 1 }, confirm));
     const results = answer.slice(0, limit);
     const last = answer.length > limit ? results.at(-1) : undefined;
     return toJson({

@@ -91,13 +91,26 @@ await node.restart('SIGTERM', {
   FASTPACA_COLD_AFTER_MS: '0',
 });
 
-test('the copy is neither searched nor changed before the loss is accepted', async () => {
+test('the copy is not changed before the loss is accepted', async () => {
   const jobs = async () => (await call(`${node.url}/v1/cluster/jobs`)).text;
   const isRefused = async () => (await jobs()).includes('the archive has gone back');
   await until('the refusal', isRefused, undefined, jobs);
   assert.equal(await has(`messages WHERE context_id = 'repeated'`), true);
-  assert.equal((await call(`${node.url}/v1/search?q=secret`)).status, 503);
   assert.equal(await has(`contexts WHERE id = 'new'`), false);
+});
+
+test('meanwhile a search answers unless it would show text that the nodes have given up', async () => {
+  const search = async (query: string) => {
+    const { status, text } = await call(`${node.url}/v1/search?q=${query}`);
+    return status === 200 ? (text.match(/"snippet"/g)?.length ?? 0) : status;
+  };
+  for (const id of ['purged', 'repeated', 'restored', 'cleared'])
+    assert.equal(await search(`secret&prefix=${id}`), 503, id);
+  assert.equal(await search('secret'), 503);
+  assert.equal(await search('early&prefix=edited'), 503);
+  for (const id of ['kept', 'continued', 'spared'])
+    assert.equal(await search(`early&prefix=${id}`), 1, id);
+  assert.equal(await search('nowhere'), 0);
 });
 
 test('an accepted loss is repaired, and rows that the nodes do not know stay', async () => {
@@ -131,4 +144,44 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
     /(context_(lost|salvaged)|archive_(rejected|incomplete|repair_failed)).*/g,
   );
   assert.match(complaints?.join('\n') ?? '', /^context_salvaged.*"lost".*$/);
+});
+
+test('the adoption of an archive that has lost one chat of 300 writes only that chat', async (t) => {
+  const query = (sql: string) => queryOnce(DATABASE_URL, sql);
+  await Promise.all(
+    Array.from({ length: 10 }, async (_, first) => {
+      for (let i = first; i < 300; i += 10) await say(`many-${i}`, 'plenty', 2);
+    }),
+  );
+  const isComplete = () => has(`messages WHERE context_id LIKE 'many-%' HAVING count(*) = 600`);
+  for (let i = 0; i < 300; i++) {
+    const isArchived = async () => (await send('GET', `many-${i}`)).json['archived_seq'] === 2;
+    await until('the flush', isArchived);
+  }
+  await query(`
+    DELETE FROM messages WHERE context_id = 'many-7';
+    DELETE FROM contexts WHERE id = 'many-7';
+    CREATE TABLE written (id text);
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN
+      INSERT INTO written VALUES (to_jsonb(NEW)->>'id');
+      RETURN NULL;
+    END $$;
+    CREATE TRIGGER note AFTER INSERT OR UPDATE ON contexts FOR EACH ROW EXECUTE FUNCTION note();
+    CREATE TRIGGER note AFTER UPDATE ON fastpaca_positions FOR EACH ROW WHEN (OLD.repair IS NOT NULL) EXECUTE FUNCTION note()`);
+  assert.equal((await call(`${node.url}/v1/cluster/archive/adopt`, 'POST')).status, 202);
+  await until('the chat', isComplete, 60_000, () => node.log());
+  await until(
+    'the repair',
+    async () => !(await has('fastpaca_positions WHERE repair IS NOT NULL')),
+  );
+
+  assert.deepEqual(await query(`SELECT id FROM written WHERE id LIKE 'many-%'`), [
+    { id: 'many-7' },
+  ]);
+  assert.equal(await has(`contexts WHERE id = 'unknown'`), false);
+  // Each group has one to compare, if it has a context, and one to finish.
+  const transactions = (await query('SELECT FROM written WHERE id IS NULL')).length;
+  t.diagnostic(`${transactions} transactions`);
+  assert.ok(transactions < 2 * GROUP_COUNT, `${transactions} transactions`);
 });

@@ -31,7 +31,7 @@ test('a replica that lags does not hide a lost write', async () => {
   assert.equal(await check([acked(5), late]), false);
 });
 
-test('the only replica that answers decides, and without any there is no search', async () => {
+test('the only replica that answers decides, and without any the archive is in doubt', async () => {
   assert.equal(await check([acked(5), Promise.resolve([])]), true);
   assert.equal(await check([Promise.resolve([])]), false);
 });
@@ -40,14 +40,18 @@ test('a group that is being written again may have erased text at any position',
   assert.equal(await check([acked(5)], { ...STORED, repair: 'rewrite' }), false);
 });
 
-test('a search needs the own database at the confirmed step', async () => {
-  const mayRead = (owner: string, step: number | null) => {
-    const found = { owner, cluster: step && { step }, groups: GROUPS.map(() => STORED) };
+test('only the own database is up to date, at the confirmed step and without an adoption', async () => {
+  const mayRead = (owner: string | null, step: number | null, acceptance: string | null = null) => {
+    const groups = GROUPS.map(() => STORED);
+    const found = { owner, cluster: step && { step }, acceptance, groups };
     const cluster = { askAcked: () => [acked(5)], record: () => ({ confirmed: { step: 7 } }) };
     return isUpToDate('us', { store: { read: async () => found }, cluster, node } as never);
   };
-  const answers = [mayRead('us', 7), mayRead('us', 6), mayRead('us', null), mayRead('them', 7)];
-  assert.deepEqual(await Promise.all(answers), [true, false, false, false]);
+  const answers = [mayRead('us', 7), mayRead('us', 6), mayRead('us', null)];
+  assert.deepEqual(await Promise.all(answers), [true, false, false]);
+  assert.equal(await mayRead('us', 7, 'adoption'), false);
+  await assert.rejects(mayRead('them', 7), /belongs to another cluster/);
+  await assert.rejects(mayRead(null, null), /has no archive/);
 });
 
 test('a write that is acknowledged while the database is read does not count as lost', async () => {
@@ -55,7 +59,7 @@ test('a write that is acknowledged while the database is read does not count as 
   const read = async (owner: string) => {
     late.resolve(acked(6));
     await new Promise(setImmediate);
-    return { owner, groups: GROUPS.map(() => STORED) };
+    return { owner, acceptance: null, groups: GROUPS.map(() => STORED) };
   };
   const cluster = { ...memoryCluster(), askAcked: () => [acked(5), acked(5), late.promise] };
   assert.equal(await isUpToDate('us', { store: { read }, cluster, node } as never), true);

@@ -1,0 +1,67 @@
+/**
+ * Checks the hits of a search against the nodes. An archive that is behind or under repair may have
+ * erased text, or rows that the nodes do not know. A hit is confirmed if its context is the same
+ * life and still matches the filters, and a read of it returns the same message.
+ */
+import type { ArchivedHit, SearchQuery } from '../../archiver/index.ts';
+import { ApiError } from '../base/errors.ts';
+import type { ClientName } from '../base/fair-queue.ts';
+import type { Scanner } from './scan.ts';
+
+export type HitReads = Pick<Scanner, 'reads' | 'timeoutMs'>;
+
+interface HitCheck extends HitReads, Pick<SearchQuery, 'metadata'> {
+  readonly client: ClientName;
+}
+
+interface ShownContext {
+  readonly created_at: string;
+  /** A node of an earlier release leaves it out, and so confirms nothing. */
+  readonly incarnation?: number;
+  readonly metadata: Readonly<Record<string, unknown>>;
+  readonly retained?: Readonly<Record<string, unknown>>;
+}
+
+interface ShownMessage {
+  readonly inserted_at: string;
+  readonly edited_at?: string;
+}
+
+/** False at the first doubt: also if a read is refused, or the time is over. */
+export async function confirmHits(hits: readonly ArchivedHit[], check: HitCheck): Promise<boolean> {
+  const deadline = performance.now() + check.timeoutMs;
+  const checked = new Set<string>();
+  try {
+    for (const hit of hits) {
+      if (performance.now() > deadline) return false;
+      if (!checked.has(hit.context) && !(await isSameContext(hit, check))) return false;
+      checked.add(hit.context);
+      if (!(await isSameMessage(hit, check))) return false;
+    }
+    return true;
+  } catch (error) {
+    if (error instanceof ApiError) return false;
+    throw error;
+  }
+}
+
+/** A read takes a trimmed message from the archive, whichever life wrote it there. */
+async function isSameContext({ context, origin }: ArchivedHit, check: HitCheck): Promise<boolean> {
+  const verb = { verb: 'get', withIncarnation: true } as const;
+  const { body } = await check.reads.read(context, verb, 'linearizable', check.client);
+  const shown = JSON.parse(body.toString()) as ShownContext;
+  if (shown.incarnation !== origin.incarnation) return false;
+  if (Date.parse(shown.created_at) !== origin.createdAt) return false;
+  // The erasure of a person takes her id out of the metadata.
+  const fields = { ...shown.retained, ...shown.metadata };
+  return check.metadata.every(([key, value]) => key in fields && String(fields[key]) === value);
+}
+
+async function isSameMessage(hit: ArchivedHit, { reads, client }: HitCheck): Promise<boolean> {
+  const { context, seq, insertedAt, origin } = hit;
+  const query = { fromSeq: seq, toSeq: seq, afterVersion: null, withBranches: true, limit: 1 };
+  const { body } = await reads.read(context, { verb: 'messages', query }, 'linearizable', client);
+  const [shown] = (JSON.parse(body.toString()) as { messages: ShownMessage[] }).messages;
+  if (shown === undefined || Date.parse(shown.inserted_at) !== insertedAt) return false;
+  return (shown.edited_at === undefined ? null : Date.parse(shown.edited_at)) === origin.editedAt;
+}
