@@ -246,6 +246,20 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/archiver/positions.test.ts',
     test: 'a rollback to before the first position needs no operator',
   },
+  'salvage-removed': {
+    source: 'src/contexts/records/archive/salvage-plan.ts',
+    from: 'minus(notRemoved, suspects)',
+    to: 'notRemoved',
+    file: 'test/jobs/losses.test.ts',
+    test: 'the removal of an old message',
+  },
+  'salvage-erased': {
+    source: 'src/contexts/records/archive/salvage-plan.ts',
+    from: 'hasUse && !mayRevealErased',
+    to: 'hasUse',
+    file: 'test/jobs/losses.test.ts',
+    test: 'an erasure that no list places',
+  },
   'erase-without-archive': {
     source: 'src/jobs/archive-control.ts',
     from: '!(await this.isInUse())',
