@@ -48,6 +48,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'archiver/cluster',
       'archiver/people',
       'archiver/repair',
+      'archiver/salvage',
       'archiver/stray-node',
       'archiver/upgrade',
       'archiver/upgrade-facts',
