@@ -22,10 +22,10 @@ import { Writers } from './positions/writers.ts';
 import { ArchiveSetupError, Breaker, errorText, publicText, type Queryable } from './postgres.ts';
 import { provedClient, type PostgresWriters } from './proved-client.ts';
 import { ArchiveReader } from './reader.ts';
-import { ContextRepair } from './repair/context-repair.ts';
 import { lackingContexts } from './repair/counts.ts';
 import { MissingRows } from './repair/missing-rows.ts';
 import { Repair } from './repair/repair.ts';
+import { rewrite } from './repair/rewrite.ts';
 import { ArchiveSearch } from './search.ts';
 import { stillMsOf, tickMsOf, WatchLoop } from './watch-loop.ts';
 
@@ -51,7 +51,7 @@ export class Archive {
   readonly #erasureBreaker: Breaker;
 
   constructor(options: ArchiveOptions, node: ArchiveNode, cluster: ArchiveCluster) {
-    const { config, backlog, log, random } = options;
+    const { config, log, random } = options;
     const now = (): number => performance.now();
     const pools = openPools(config);
     const store = new PostgresStore({ config, log, pools, renderMessage: node.renderMessage });
@@ -63,8 +63,7 @@ export class Archive {
       rowsOf: node.rowsOf,
       writers,
       count: (ranges) => lackingContexts(provedClient(writers), ranges),
-      rewrite: (context, writer) =>
-        new ContextRepair(provedClient(writers, [writer]), context, { node, log }).run(),
+      rewrite: (context, writer) => rewrite(context, writer, { node, writers, log }),
       onFound: (context) => this.#noteMissing(context),
     });
     const indexCleaner = new IndexCleaner({ pool: pools.writes, log });
@@ -80,7 +79,7 @@ export class Archive {
     this.#erasureBreaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now });
     this.store = store;
     this.watch = watch;
-    this.images = new ImageStore({ reads: pools.reads, writers, backlog, missing });
+    this.images = new ImageStore({ reads: pools.reads, writers, rowsOf: node.rowsOf, missing });
     this.reader = new ArchiveReader({
       ...options,
       pool: pools.reads,
@@ -190,7 +189,6 @@ export class Archive {
     });
   }
 
-  /** After a failure, the next flush queues the messages again. */
   async #trim(): Promise<void> {
     const { backlog, log } = this.#options;
     const job = this.#trimming;

@@ -66,6 +66,8 @@ export interface TrimRun {
 export class Trims {
   readonly #node: TrimNode;
   readonly #queues = new Map<GroupWriter, GroupQueue>();
+  /** Taken from the queues. After a failure, the next run goes on with them. */
+  #begun: Trim[] = [];
 
   constructor(node: TrimNode) {
     this.#node = node;
@@ -92,10 +94,14 @@ export class Trims {
    * Throws StaleProof, and errors of Postgres.
    */
   async run(run: TrimRun): Promise<void> {
-    let trims = [...this.#queues].flatMap(([writer, queue]) => this.#takeSettled(writer, queue));
-    while (trims.length > 0 && !run.isClosed()) {
-      const isLeft = await this.#proposeAll(trims, run);
-      trims = trims.filter((trim) => isLeft.has(trim));
+    this.#begun = this.#begun.filter(({ written }) => written.writer.isLive);
+    if (this.#begun.length === 0)
+      this.#begun = [...this.#queues].flatMap(([writer, queue]) =>
+        this.#takeSettled(writer, queue),
+      );
+    while (this.#begun.length > 0 && !run.isClosed()) {
+      const isLeft = await this.#proposeAll(this.#begun, run);
+      this.#begun = this.#begun.filter((trim) => isLeft.has(trim));
     }
   }
 

@@ -103,14 +103,6 @@ export function eraseFormerImages(
   );
 }
 
-/** For a lost context: only an erasure deletes what is left of it. */
-export async function keepImages(client: Queryable, context: string): Promise<void> {
-  await client.query(
-    'UPDATE fastpaca_images SET outdated_at = NULL WHERE context_id = $1 AND outdated_at IS NOT NULL',
-    [context],
-  );
-}
-
 export async function isImageErased(client: Queryable, name: ImageName): Promise<boolean> {
   const erased = 'SELECT FROM contexts WHERE id = $1 AND erased_image >= $2';
   return (await client.query(erased, [name.context, name.image])).rows.length > 0;

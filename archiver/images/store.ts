@@ -1,9 +1,10 @@
 /** Stores images, and deletes those that are outdated. */
 import { groupOf } from '../../src/base/context-id.ts';
-import type { ArchiveOptions } from '../options.ts';
+import { incarnationOf, type Rows } from '../../src/contexts/records/index.ts';
 import type { Written } from '../positions/group-writer.ts';
 import type { Queryable } from '../postgres.ts';
 import { provedClient, type PostgresWriters } from '../proved-client.ts';
+import { findLosses, headersOf } from '../repair/losses.ts';
 import { lostImages } from '../repair/lost-images.ts';
 import type { MissingRows } from '../repair/missing-rows.ts';
 import type { ImageName } from './image.ts';
@@ -16,6 +17,8 @@ const PAGE = 500;
 
 /** The backfill reads calls from the nodes. */
 const IS_FILLING = `SELECT FROM fastpaca_backfill WHERE listed_upto IS NOT NULL OR EXISTS (SELECT FROM fastpaca_unfilled)`;
+
+const HAS_STATE = `SELECT FROM contexts WHERE id = $1 AND (incarnation, version) >= ($2::int8, $3::int8)`;
 
 const OUTDATED = `
 SELECT context_id AS context, image::float8 FROM fastpaca_images i
@@ -30,7 +33,7 @@ export interface StoredImage extends ImageName {
 interface ImageStoreOptions {
   readonly reads: Queryable;
   readonly writers: PostgresWriters;
-  readonly backlog: Pick<ArchiveOptions['backlog'], 'stateOf'>;
+  readonly rowsOf: (context: string) => Rows;
   readonly missing: Pick<MissingRows, 'among' | 'add'>;
 }
 
@@ -51,7 +54,7 @@ export class ImageStore {
     contexts: readonly string[],
     begin: (context: string) => Promise<NewImage | null>,
   ): Promise<StoredImage[]> {
-    const { reads, writers, missing } = this.#options;
+    const { reads, writers } = this.#options;
     if ((await reads.query(IS_FILLING)).rows.length > 0) return [];
     const groups = new Set(contexts.map(groupOf));
     const own = new Map([...writers.ready()].filter(([group]) => groups.has(group)));
@@ -59,20 +62,35 @@ export class ImageStore {
     const images = begun.filter((image) => image !== null);
     if (images.length === 0) return [];
     const names = await writeImages(provedClient(writers, [...own.values()]), images);
-    // Postgres refuses the image of a context whose own row it has lost.
     const stored = new Set(names.map(({ context }) => context));
-    for (const { context } of images) if (!stored.has(context)) missing.add(context);
+    await this.#findMissing(images.filter(({ context }) => !stored.has(context)));
     return names.flatMap((name) => {
       const written = own.get(groupOf(name.context))?.written();
       return written === undefined ? [] : { ...name, written };
     });
   }
 
+  /** Postgres refuses an image if the context's row is missing or older, but also if it is only locked. */
+  async #findMissing(refused: readonly NewImage[]): Promise<void> {
+    const { reads, missing } = this.#options;
+    for (const { context, header } of refused) {
+      const { rows } = await reads.query(HAS_STATE, [
+        context,
+        incarnationOf(header),
+        header.version,
+      ]);
+      if (rows.length === 0) missing.add(context);
+    }
+  }
+
   /** Those that Postgres has now, with their contexts' messages. Throws StaleProof, and errors of Postgres. */
   async intact<Name extends ImageName>(names: readonly Name[]): Promise<Name[]> {
-    const { writers, backlog, missing } = this.#options;
+    const { writers, rowsOf, missing } = this.#options;
     const staying = await missing.among(
-      names.map(({ context }) => ({ context, upto: backlog.stateOf(context)?.lastSeq ?? 0 })),
+      names.map(({ context }) => ({
+        context,
+        upto: rowsOf(context).header(context)?.lastSeq ?? 0,
+      })),
     );
     const lost = await lostImages(provedClient(writers), names);
     return names.filter(({ context }) => !staying.has(context) && !lost.has(context));
@@ -94,11 +112,10 @@ export class ImageStore {
     }
   }
 
-  /** A salvage needs a former image if Postgres lacks the context's own. */
+  /** A salvage needs the former images of a context of which Postgres has lost something. */
   async #isNeeded({ context, image }: Omit<ImageName, 'digest'>): Promise<boolean> {
-    const { reads, backlog } = this.#options;
-    const cold = backlog.stateOf(context)?.cold;
-    if (cold === undefined) return false;
-    return cold.image === image || (await lostImages(reads, [{ context, ...cold }])).size > 0;
+    const { reads, rowsOf } = this.#options;
+    if (rowsOf(context).header(context)?.cold?.image === image) return true;
+    return (await findLosses(reads, headersOf([context], rowsOf), rowsOf)).length > 0;
   }
 }

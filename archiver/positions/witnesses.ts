@@ -29,11 +29,10 @@ export class Witnesses {
     const own = watch.latest;
     if (own?.verdict !== 'current' || !this.#isDue) return;
     const answers = cluster.askMembers();
-    const hasAll = (report: Report): boolean =>
-      report.verdict === 'current' && lackedBy(report, own.positions).length === 0;
+    const hasAll = (report: Report): boolean => lackedBy(report, own.positions)?.length === 0;
     if (await majorityAgrees(answers, hasAll)) return watch.witnessed(own);
     const reports = await Promise.all(answers);
-    const lacked = reports.flatMap((report) => (report ? lackedBy(report, own.positions) : []));
+    const lacked = reports.flatMap((report) => (report && lackedBy(report, own.positions)) ?? []);
     if (lacked.length > 0 && (await this.#stillHasAny(lacked, own.positions))) watch.isAlone = true;
   }
 
@@ -54,9 +53,9 @@ export class Witnesses {
   }
 }
 
-/** The groups that a member's database has at an earlier position. */
-function lackedBy({ verdict, groups }: Report, own: Positions): number[] {
-  if (verdict !== 'current' || groups === undefined) return [];
+/** The groups that a member's database has at an earlier position. Null if its report does not tell. */
+function lackedBy({ verdict, groups }: Report, own: Positions): number[] | null {
+  if (verdict !== 'current' || groups === undefined) return null;
   return own.groups.flatMap((position, group) =>
     precedes(groups[group] ?? NO_POSITION, position) ? group : [],
   );

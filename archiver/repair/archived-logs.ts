@@ -27,12 +27,12 @@ export function emptyLog({ lastSeq }: ContextHeader): ArchivedLog {
 const LOGS = `
 SELECT n.id AS context, runs
 FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[]) AS n(id, incarnation, last_seq, salvaged_version), LATERAL (
-  SELECT FROM contexts WHERE id = n.id AND incarnation = n.incarnation AND status <> 'purged' OFFSET 0) AS c, LATERAL (
   SELECT coalesce(json_agg(json_build_array(first, last + 1) ORDER BY first), '[]') AS runs FROM (
     SELECT min(seq) AS first, max(seq) AS last FROM (
       SELECT seq, seq - row_number() OVER (ORDER BY seq) AS run
       FROM messages WHERE context_id = n.id AND seq <= n.last_seq AND version > n.salvaged_version) AS own
-    GROUP BY run) AS runs) AS m`;
+    GROUP BY run) AS runs) AS m
+WHERE (SELECT incarnation = n.incarnation AND status <> 'purged' FROM contexts WHERE id = n.id) IS NOT FALSE`;
 
 /** Messages that one statement counts, unless a single context has more. */
 const COUNTED_MESSAGES = 50_000;
@@ -42,7 +42,7 @@ interface LogRow {
   readonly runs: readonly SeqRanges[];
 }
 
-/** Leaves out the contexts of which the archive has nothing, or another life. */
+/** Leaves out the contexts of which the archive has another life. */
 export async function archivedLogs(
   client: Queryable,
   contexts: readonly NamedHeader[],

@@ -11,7 +11,6 @@ import {
   type SalvageLoss,
 } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
-import { keepImages } from '../images/queries.ts';
 import type { Queryable } from '../postgres.ts';
 import { archivedLogs, emptyLog, staleMessages, type NamedHeader } from './archived-logs.ts';
 import { lostImages } from './lost-images.ts';
@@ -113,7 +112,6 @@ export async function settleLosses(
       const salvage = await findSalvage(client, loss, rowsOf);
       if (salvage !== null && (await keeper.salvage(context, header, salvage.remains))) continue;
     }
-    if (client !== null) await keepImages(client, context);
     await keeper.mark(context, header, { isImage, seqs: loss.seqs });
   }
 }

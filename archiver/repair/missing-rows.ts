@@ -68,21 +68,18 @@ export class MissingRows {
     this.#options.onFound(context);
   }
 
-  /**
-   * For the pauses between flushes: an erasure waits for the next flush, and so comes after any
-   * text that is read here. Throws StaleProof, and errors of Postgres.
-   */
+  /** Throws StaleProof, and errors of Postgres. The context is then due again, after the others. */
   async *writeAgain(): AsyncGenerator<void> {
     const { writers, rewrite } = this.#options;
     for (const context of this.#due) {
       const writer = writers.of(groupOf(context));
-      try {
-        if (writer?.repair === null) yield* rewrite(context, writer);
-      } finally {
-        // One that fails holds up no other.
-        this.#due.delete(context);
-        if (writer !== undefined) this.#inGrace.set(context, writer.written());
-      }
+      this.#due.delete(context);
+      if (writer?.repair !== null) continue;
+      this.#due.add(context);
+      yield* rewrite(context, writer);
+      this.#due.delete(context);
+      this.#inGrace.set(context, writer.written());
+      yield;
     }
   }
 

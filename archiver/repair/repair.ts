@@ -55,8 +55,12 @@ export class Repair {
   }
 
   async *#repairAll(): AsyncGenerator<void> {
-    const { node, writers, missing, random, log, onRepaired } = this.#options;
-    yield* missing.writeAgain();
+    yield* this.#repairGroups();
+    yield* this.#options.missing.writeAgain();
+  }
+
+  async *#repairGroups(): AsyncGenerator<void> {
+    const { node, writers, random, log, onRepaired } = this.#options;
     const due = node.groups().flatMap((group) => {
       const writer = writers.of(group);
       return writer === undefined || writer.repair === null ? [] : writer;

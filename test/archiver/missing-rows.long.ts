@@ -46,6 +46,16 @@ test('a deleted message and a lost edit are written again before the trim', asyn
   assert.match(await node.log(), /archive_rows_missing/);
 });
 
+test('trimmed messages do not count as lost because only the row of their context is gone', async () => {
+  await postgres.query(`DELETE FROM contexts WHERE id = 'deleted'`);
+  for (let query: string | null = ''; query !== null;) {
+    const { json } = await api(`/cluster/archive/losses${query}`);
+    assert.deepEqual(json['lost'], []);
+    const next = json['next_cursor'] as string | null;
+    query = next && `?cursor=${encodeURIComponent(next)}`;
+  }
+});
+
 test('the state is not ok while Postgres refuses the flushes', async () => {
   await stateIs('ok');
   await postgres.query('ALTER TABLE messages ADD CONSTRAINT none CHECK (false) NOT VALID');

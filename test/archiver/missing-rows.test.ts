@@ -3,14 +3,22 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { digestOf, encodeImage } from '../../archiver/images/image.ts';
 import { ImageStore } from '../../archiver/images/store.ts';
+import { StaleProof } from '../../archiver/positions/ports.ts';
 import type { MessageRange } from '../../archiver/repair/counts.ts';
 import { MissingRows } from '../../archiver/repair/missing-rows.ts';
+import { rewrite } from '../../archiver/repair/rewrite.ts';
 import { removalOf } from '../../src/contexts/index.ts';
+import { memoryNode } from '../support/memory-positions.ts';
 import { created, message, text, user } from '../support/contexts-fixture.ts';
 
 function setUp() {
   const rows = created({}, [user(), user(), user()]);
-  const world = { lacking: [] as string[], isSettled: false, asked: [] as MessageRange[] };
+  const world = {
+    lacking: [] as string[],
+    isRefused: false,
+    isSettled: false,
+    asked: [] as MessageRange[],
+  };
   const writer = {
     repair: null,
     isLive: true,
@@ -25,6 +33,7 @@ function setUp() {
       return world.lacking;
     },
     async *rewrite() {
+      if (world.isRefused) throw new Error('refused');
       world.lacking = [];
       yield;
     },
@@ -45,9 +54,33 @@ test('messages that were written again stay for a grace of their own', async () 
   assert.equal(await mustStay(), false);
 });
 
+test('a rewrite that fails stays due', async () => {
+  const { world, missing } = setUp();
+  world.isRefused = true;
+  missing.add('c');
+  await assert.rejects(Array.fromAsync(missing.writeAgain()), /refused/);
+  assert.equal(missing.areDue, true);
+});
+
+test('a rewrite ends if an erasure overtakes it', async () => {
+  const { rows } = setUp();
+  const query = () => assert.fail('it has written');
+  const transact = async (_groups: unknown, work: (client: object) => unknown) => {
+    rows.run({ type: 'edit', context: 'c', ...removalOf(2), erase: true });
+    return work({ query });
+  };
+  const options = { node: { ...memoryNode(), rowsOf: () => rows }, writers: { transact } };
+  await assert.rejects(Array.fromAsync(rewrite('c', {} as never, options as never)), StaleProof);
+});
+
 test('an edited message counts only with its edit', async () => {
   const { rows, world, mustStay } = setUp();
-  rows.run({ type: 'edit', context: 'c', ...removalOf(2), message: message('user', [text('New')]) });
+  rows.run({
+    type: 'edit',
+    context: 'c',
+    ...removalOf(2),
+    message: message('user', [text('New')]),
+  });
   await mustStay(2);
   assert.deepEqual(world.asked, [
     { context: 'c', from: 1, end: 3, editedVersion: 0 },
@@ -61,6 +94,7 @@ const nameOf = (context: string) => ({ context, image: 2, digest: digestOf(manif
 /** Postgres lacks the image of `lost`, and a message of `short`. Each context has an outdated image. */
 function imageStore() {
   const deleted = new Set<string>();
+  const { head } = created({}, [user()]);
   async function query(sql: string, [ids]: [string[] | string]) {
     if (sql.includes('DELETE')) deleted.add(String(ids));
     if (sql.includes('outdated_at <'))
@@ -74,7 +108,9 @@ function imageStore() {
       of: () => ({ repair: null }),
       transact: (_groups: unknown, work: (client: object) => unknown) => work({ query }),
     },
-    backlog: { stateOf: (context: string) => ({ lastSeq: 1, cold: nameOf(context) }) },
+    rowsOf: () => ({
+      header: (context: string) => ({ ...head, cold: { phase: 'cold', ...nameOf(context) } }),
+    }),
     missing: { among: async () => new Set(['short']) },
   } as never);
   return { store, deleted };

@@ -47,7 +47,9 @@ const raise = (state: string): string => `DO $$ BEGIN RAISE SQLSTATE '${state}';
 const shared = (a: number[], b: number[]): number[] => a.filter((pid) => b.includes(pid));
 
 test('an error that depends on the server or the session replaces the connections of both pools', async (t) => {
-  const { pools, backends } = await open(t);
+  const { role, pools, backends } = await open(t);
+  // The backend of an abandoned connection ends a moment later.
+  await server.query(`ALTER ROLE ${role} CONNECTION LIMIT -1`);
   for (const state of ['25006', '3F000', '42P01', '42501', '53100', '55P03', '57014', '57P01']) {
     const before = await backends();
     await assert.rejects(pools.writes.query(raise(state)), { code: state });

@@ -20,7 +20,7 @@ function transact(rowCount: number) {
     },
   };
   const use = (work: (given: typeof client) => unknown) => work(client);
-  const pools = { writes: { use, connector: { statementMs: 1000 } } };
+  const pools = { writes: { use, connector: { statementMs: 1000 } }, renew: () => undefined };
   const store = new PostgresStore({ pools } as unknown as StoreOptions);
   return { statements, done: store.transact(PROOF, (proved) => proved.query('INSERT')) };
 }

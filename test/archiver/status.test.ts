@@ -8,11 +8,13 @@ import { Database } from './model/postgres.ts';
 
 const LOOKS = 20;
 const LOOK_MS = 1000;
+/** By then a client has written, and a flush has been tried. */
+const NOTICED_AT_LOOK = 10;
 
 interface Mishap {
   readonly name: string;
   readonly begin: (cluster: ModelCluster) => unknown;
-  /** The state that a node must end in; null if archiving goes on. */
+  /** The state that some node must keep reporting; null if archiving goes on. */
   readonly shown: ArchiveState | null;
   /** Further states that are true meanwhile. A node may take a moment to leave `ok`. */
   readonly alsoTrue: readonly ArchiveState[];
@@ -72,13 +74,13 @@ test('each state is true, and ok is reported only while archiving works', async 
       await cluster.play(3 * GRACE_MS, () => undefined);
       begin(cluster);
       const truths = new Set([shown, 'ok', ...alsoTrue]);
-      let states: ArchiveState[] = [];
       for (let look = 0; look < LOOKS; look++) {
         await cluster.play(LOOK_MS, () => undefined);
-        states = await cluster.status();
+        const states = await cluster.status();
         for (const state of states) assert.ok(truths.has(state), `${state} after ${where}`);
+        if (shown !== null && look >= NOTICED_AT_LOOK)
+          assert.ok(states.includes(shown), `${states} after ${where}`);
       }
-      if (shown !== null) assert.ok(states.includes(shown), `${states} after ${where}`);
       assert.deepEqual(await cluster.heal(), [], where);
       await cluster.play(2 * GRACE_MS, () => undefined);
       assert.deepEqual(await cluster.status(), ['ok', 'ok', 'ok'], where);

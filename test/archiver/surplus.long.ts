@@ -368,8 +368,7 @@ test('a conversation that stays lost keeps its former image', async () => {
   await client.query('DELETE FROM messages WHERE seq = 9');
   assert.deepEqual(await adopt(nodes), [{ messages: 1, files: undefined, isRecoverable: false }]);
   assert.ok(isLost(nodes.rows.head));
-  const { rows } = await client.query('SELECT outdated_at FROM fastpaca_images');
-  assert.deepEqual(rows, [{ outdated_at: null }]);
+  assert.equal((await client.query('SELECT FROM fastpaca_images')).rows.length, 1);
 });
 
 test('the rows and images of an earlier owner of the id are not salvaged', async () => {

@@ -184,3 +184,20 @@ test('rows that were deleted in SQL are written again before their conversation 
   await until('the rows', async () => (await postgres.query(archived, [ids])).length === 2);
   await until('the image', async () => (await imagesOf('no-row')).length > 0);
 });
+
+test('a locked conversation stays on the node, and holds up no flush', async (t) => {
+  await node.restart('SIGTERM', { FASTPACA_COLD_AFTER_MS: '0' });
+  const isArchived = async (id: string) =>
+    (await api(`/contexts/${id}`)).json['archived_seq'] === 1;
+  await say('locked');
+  await until('the flush', () => isArchived('locked'));
+  const analyst = new pg.Client(postgres.url);
+  await analyst.connect();
+  t.after(() => analyst.end());
+  await analyst.query(`BEGIN; SELECT FROM contexts WHERE id = 'locked' FOR UPDATE`);
+  await node.restart('SIGTERM');
+  await jobSays(/Postgres does not take some conversations/);
+  await say('beside');
+  await until('the flush', () => isArchived('beside'));
+  assert.doesNotMatch(await node.log(), /archive_rows_missing.*"locked"/);
+});
