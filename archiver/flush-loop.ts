@@ -172,9 +172,8 @@ export class FlushLoop {
     const writers = await this.watched(() => this.openWriters());
     this.isUnusable = false;
     this.rejections = 0;
-    if (this.breaker.isOpen) this.options.log.info({ type: 'archive_recovered', failures: this.breaker.failures }, 'archive is reachable again');
-    this.breaker.succeeded();
     if (writers === null) {
+      this.noteRecovery();
       this.staleProofs = 0;
       this.job.resumed();
       return false;
@@ -189,6 +188,7 @@ export class FlushLoop {
         next.catch(() => undefined);
         const { value } = batch;
         const written = await this.watched(() => this.write(value, writers));
+        this.noteRecovery();
         if (this.rejected.size === 0) this.job.resumed();
         // A context's marks are proposed in the order of its messages.
         await acked;
@@ -199,12 +199,19 @@ export class FlushLoop {
     } finally {
       await Promise.allSettled([next, acked]);
     }
+    this.noteRecovery();
     this.staleProofs = 0;
     const failure = this.parts.onFlushed() ?? this.taskFailure;
     if (this.rejections > 0) this.job.failed('Postgres rejects some contexts, which the log names (archive_rejected)');
     else if (failure !== null) this.job.failed(failure);
     else this.job.succeeded();
     return true;
+  }
+
+  /** Postgres may answer and still refuse writes, so only a write or an empty flush ends a failure. */
+  private noteRecovery(): void {
+    if (this.breaker.isOpen) this.options.log.info({ type: 'archive_recovered', failures: this.breaker.failures }, 'archive is reachable again');
+    this.breaker.succeeded();
   }
 
   /** Runs the tasks in place of the pause. True if the next flush came due before their end. */

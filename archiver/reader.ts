@@ -103,7 +103,7 @@ export class ArchiveReader {
     if (!erased.ok) return erased;
     if (erased.value) return unavailable('An erasure has changed this conversation while it was read from the archive. Retry.', 1);
     if (!(await this.isPurged(name.context))) this.options.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
-    return unavailable(`The conversation ${quotedId(name.context)} is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point. If it is lost for good, purge it, and restore it from a backup.`, PERMANENT_SECONDS);
+    return unavailable(`The conversation ${quotedId(name.context)} is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point. If it is lost for good, 'fastpaca archive adopt' shows what can be rebuilt.`, PERMANENT_SECONDS);
   }
 
   readPages(names: readonly ImageName[], from: number): Promise<ArchiveRead<readonly StoredPage[]>> {

@@ -49,6 +49,9 @@ export async function reportOf(watch: Watch, health: () => Health): Promise<Node
 function stateOf(watch: Watch, health: Health): Pick<NodeReport, 'state' | 'reason'> {
   const { positionFailure, jobFailure, hasMissingRows } = health;
   if (watch.fault !== null) return { state: watch.fault };
+  // Only the keeper writes in every round, so the others may have had no failure.
+  if (watch.latest?.positions.isReadOnly === true)
+    return { state: 'unreachable', reason: 'the database or the role is read-only' };
   if (positionFailure !== null) return { state: 'unreachable', reason: positionFailure };
   if (jobFailure !== null) return { state: 'failing', reason: jobFailure };
   if (watch.isRepairing || hasMissingRows) return { state: 'repairing' };

@@ -34,6 +34,8 @@ export interface Positions {
   readonly groups: readonly StoredGroup[];
   /** Only while `cluster` is null: by group, the newest image that it has or that was given up. */
   readonly newestImages: readonly number[];
+  /** It is a standby, or the role may not write. */
+  readonly isReadOnly?: boolean;
 }
 
 /** A transaction moves the group to `to`, if Postgres has it between `from` and that position. */

@@ -238,7 +238,7 @@ function positionsOf(row: PositionsRow): Positions {
   const groups = (row.groups ?? []).map(([term, count, repair]) => ({ term, count, repair }));
   if (groups.length !== GROUP_COUNT)
     throw new Error(`fastpaca_positions has ${groups.length} rows instead of ${GROUP_COUNT}`);
-  const { owner, acceptance, adoptedBy, images } = row;
+  const { owner, acceptance, adoptedBy, images, isReadOnly } = row;
   return {
     owner,
     cluster: clusterPositionOf(row),
@@ -246,5 +246,6 @@ function positionsOf(row: PositionsRow): Positions {
     adoptedBy,
     groups,
     newestImages: images ?? [],
+    isReadOnly,
   };
 }

@@ -29,7 +29,7 @@ export interface ArchiveStatus {
 const MESSAGES: Record<ArchiveState, string> = {
   ...FAULTS,
   unreachable: 'Postgres does not answer, or takes no writes',
-  failing: 'Postgres answers, but archiving fails',
+  failing: 'the nodes cannot archive',
   repairing: 'the nodes are writing again what the archive lacks. Nobody has to act',
   starting: 'a node waits until most nodes have seen its database',
   ok: 'the nodes write to it',

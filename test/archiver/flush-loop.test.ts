@@ -160,6 +160,13 @@ test('after a timeout the loop backs off, halves its batch, and grows it again',
   assert.deepEqual([sizes[0], Math.max(...sizes) > 200, uptos.at(-1)], [200, true, 1000]);
 });
 
+test('the backoff grows while Postgres answers, but refuses the writes', async (t) => {
+  const { flushed, after, proved } = open(t, { a: 1 }, { error: new Error('permission denied') });
+  await flushed();
+  for (let i = 0; i < 4; i++) await after(200);
+  assert.equal(proved.length, 3);
+});
+
 test('only 25 stale proofs in a row are a failure', async (t) => {
   const { after, state, proved } = open(t, { a: 1 }, { error: new StaleProof('stale') });
   for (let i = 0; i < 30 && state() === 'ok'; i++) await after(0);

@@ -32,7 +32,7 @@ const MISHAPS: readonly Mishap[] = [
     name: 'a standby',
     begin: ({ database }) => (database.isReadOnly = true),
     shown: 'unreachable',
-    alsoTrue: ['failing'],
+    alsoTrue: [],
   },
   {
     name: 'a lock',
@@ -73,7 +73,9 @@ test('each state is true, and ok is reported only while archiving works', async 
       const cluster = await ModelCluster.start(seed);
       await cluster.play(3 * GRACE_MS, () => undefined);
       begin(cluster);
-      const truths = new Set([shown, 'ok', ...alsoTrue]);
+      const truths = new Set([shown, ...alsoTrue]);
+      // Each look reads the database, which shows this state at once.
+      if (shown !== 'unreachable') truths.add('ok');
       for (let look = 0; look < LOOKS; look++) {
         await cluster.play(LOOK_MS, () => undefined);
         const states = await cluster.status();

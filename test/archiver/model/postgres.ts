@@ -134,7 +134,7 @@ export function modelStore(connection: Connection): PositionStore<Tables> {
   const write = <T>(change: (tables: Tables) => T | Promise<T>): Promise<T> =>
     send(() => database().commit(now(), change));
   return {
-    read: () => send(() => database().tables.positions),
+    read: () => send(() => ({ ...database().tables.positions, isReadOnly: database().isReadOnly })),
     claim: (owner) =>
       write((tables) => {
         const groups = Array(GROUP_COUNT).fill({ term: 0, count: 0, repair: null });
