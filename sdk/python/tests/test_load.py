@@ -124,6 +124,14 @@ class LoadTest(unittest.TestCase):
             "urgent": urgent,
         }
 
+    def test_slow_answers_to_the_first_calls_are_not_multiplied(self) -> None:
+        async def play():
+            await asyncio.gather(*(cluster.chat.append(HI) for _ in range(200)))
+
+        cluster = Cluster({"nodes": "abc", "latencies": [3]})
+        simulate(play())
+        self.assertLessEqual(len(cluster.ages), 300)
+
     def test_a_cancelled_write_is_never_sent(self) -> None:
         async def play():
             calls = [asyncio.create_task(cluster.chat.append(HI)) for _ in range(66)]

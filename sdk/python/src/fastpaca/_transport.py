@@ -26,7 +26,7 @@ from ._http import NETWORK_ERRORS, NOT_SENT, Answer, exchange, watch
 from ._limits import UNLIMITED, Admission
 from ._net import Net
 from ._nodes import Nodes, group_of
-from ._patience import Kind, Patience
+from ._patience import PATIENCE, Kind, Patience
 from ._pools import Http, Owner, Pool, Pools, current_owner
 
 T = TypeVar("T")
@@ -354,8 +354,8 @@ class Transport:
         patience, timeouts = self._patience, sent.extensions["timeout"]
         limit = min(patience.fixed_limit(kind), timeouts["connect"])
         timeouts["connect"] = limit
-        # Watching costs a task, so it begins only when the nodes seem slow.
-        if pool.owner.loop and limit > patience.least:
+        # Watching costs a task, so it ends once the nodes have answered quickly.
+        if pool.owner.loop and limit > PATIENCE:
             return await watch(sent, exchange(self.net, pool, http, sent), partial(patience.try_give_up, kind))
         timeouts["read"] = limit
         try:
