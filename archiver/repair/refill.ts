@@ -34,7 +34,9 @@ export async function refillTables(
   contexts: readonly string[],
   node: Pick<ArchiveNode, 'rowsOf' | 'renderMessage' | 'renderPolicy'>,
 ): Promise<void> {
-  const { rows } = await client.query<{ context: string }>(WITH_IMAGES, [contexts]);
+  const trimmed = contexts.filter((id) => (node.rowsOf(id).header(id)?.trimmedSeq ?? 0) > 0);
+  if (trimmed.length === 0) return;
+  const { rows } = await client.query<{ context: string }>(WITH_IMAGES, [trimmed]);
   const withImages = headersOf(
     rows.map(({ context }) => context),
     node.rowsOf,
