@@ -302,8 +302,13 @@ class LimitsTest(unittest.TestCase):
         self.assertEqual(self.burst(50, 0.9, timeout=2), [])
 
     def test_an_unsent_call_fails_after_30_s_without_service(self) -> None:
+        codes = self.burst(40, 0.9, lambda: "no leader", timeout=2, retries=1)
+        # In 30 s, 18 calls have made their first attempt.
+        self.assertEqual(codes.count("overloaded"), 22)
+
+    def test_without_retries_an_unsent_call_fails_at_its_timeout(self) -> None:
         codes = self.burst(40, 0.9, lambda: "no leader", timeout=2, retries=0)
-        self.assertEqual(codes.count("overloaded"), 6)
+        self.assertEqual(codes.count("overloaded"), 37)
 
     def test_lapsed_leases_have_a_ceiling(self) -> None:
         with mock.patch("fastpaca._limits.OPEN_MAX", 3, create=True):
