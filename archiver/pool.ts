@@ -27,7 +27,7 @@ const AGES = {
   /** A renewal waits for this age, so that a lasting fault does not cost a backend per statement. */
   msMin: 1000,
   /** Below the default grace, so that the nodes can repeat what only a former server has got. */
-  readMsMax: 30_000,
+  readMsMax: 40_000,
   /** A new backend for writes costs more. Some gateways silently drop a connection after four idle minutes. */
   writeMsMax: 180_000,
 };

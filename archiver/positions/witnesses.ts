@@ -8,7 +8,7 @@ import type { ArchiveCluster, Positions, Report } from './ports.ts';
 import type { Watch } from './watch.ts';
 
 /** Each question makes every member read its database. */
-const INTERVAL_MS_MAX = 10_000;
+const INTERVAL_MS_MAX = 15_000;
 
 export interface WitnessesOptions {
   readonly cluster: Pick<ArchiveCluster, 'askMembers' | 'now'>;
