@@ -1,5 +1,6 @@
 /** The fault `peak`: appends without retries, at a rate that rises until the nodes refuse some. */
 import { AssertionError } from 'node:assert';
+import { randomUUID } from 'node:crypto';
 import { request } from 'undici';
 import { History } from '../support/history.ts';
 import { call, type Answer } from '../support/processes.ts';
@@ -19,7 +20,9 @@ const REFUSALS_MIN = 100;
 /** The load goes on until `meanwhile` has ended, which begins when the nodes refuse appends. */
 export async function playPeak(site: Site, meanwhile: () => Promise<void>): Promise<void> {
   const { cluster, nodes, journal } = site;
-  const contexts = await createContexts(cluster.node(0).url, 'peak', CONTEXTS);
+  // The ids of an earlier peak are purged, and stay reserved.
+  const prefix = `peak-${randomUUID()}`;
+  const contexts = await createContexts(cluster.node(0).url, prefix, CONTEXTS);
   let refusals = 0;
   const history = new History(contexts, async (url, _method, body) => {
     const answer = await post(url, body);
