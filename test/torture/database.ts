@@ -8,8 +8,10 @@ import { Standby } from '../support/standby.ts';
 /** A wrong statement would skip its check for ever. Tables are missing only at the start. */
 const WRONG_STATEMENT = /^42(?!P01)/;
 
+/** A pool that ends never serves the queries in its queue, so their wait has a limit. */
 function poolOf({ url }: PostgresServer): pg.Pool {
-  return new pg.Pool({ connectionString: url, max: 2 }).on('error', () => undefined);
+  const pool = new pg.Pool({ connectionString: url, max: 2, connectionTimeoutMillis: 30_000 });
+  return pool.on('error', () => undefined);
 }
 
 export class Database {
