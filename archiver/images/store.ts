@@ -83,7 +83,7 @@ export class ImageStore {
     }
   }
 
-  /** Those that Postgres has now, with their contexts' messages. Throws StaleProof, and errors of Postgres. */
+  /** The images that Postgres has now, with their messages. Throws StaleProof, and errors of Postgres. */
   async intact<Name extends ImageName>(names: readonly Name[]): Promise<Name[]> {
     const { writers, rowsOf, missing } = this.#options;
     const staying = await missing.among(

@@ -2,7 +2,7 @@
  * Migration 13: the index of words heals. Triggers list the messages whose words somebody has
  * deleted in `fastpaca_unindexed`, and nodes of any release index them as they do new ones.
  *
- * The triggers have the rights of whoever deletes. If he may not list the messages, his statement
+ * The triggers run as the deleting role. If it may not write to `fastpaca_unindexed`, the deletion
  * fails. The words of a deleted or erased message go inside another trigger, and list nothing.
  */
 import { WRITES_FACTS } from '../facts/schema.ts';

@@ -17,7 +17,7 @@ export const LATE_MS = 500;
 export const BURST_MS = 5000;
 /** Short lulls occur by chance, so they end an overload only once they add up to this time. */
 const CALM_MS = 1500;
-/** Lateness takes back this share of its time from the lulls, so regular lulls always add up. */
+/** This share of the late time is subtracted from that sum. It is small, so regular lulls add up. */
 const RELAPSE_SHARE = 1 / 4;
 /** Interval at which held lanes are checked. */
 const POLL_MS = 2;

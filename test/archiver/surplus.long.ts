@@ -364,7 +364,7 @@ for (const page of [0, 2]) {
 
 test('a conversation that stays lost keeps its former image', async () => {
   const nodes = await withScan();
-  await withFormerImage(nodes, fixture.append([said('anew')], { rewindTo: 0 }));
+  await withFormerImage(nodes, fixture.append([said('again')], { rewindTo: 0 }));
   await client.query('DELETE FROM messages WHERE seq = 9');
   assert.deepEqual(await adopt(nodes), [{ messages: 1, files: undefined, isRecoverable: false }]);
   assert.ok(isLost(nodes.rows.head));
