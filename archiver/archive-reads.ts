@@ -6,12 +6,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ApiError, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { within } from '../src/base/pause.ts';
 import { gaps, holds, startOf, within as rangesWithin } from '../src/base/seq-ranges.ts';
-import { decodeMessageHead, hasLeft, isNewest, isTrimmed, quotedId, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
+import { decodeMessageHead, hasLeft, incarnationOf, isNewest, isTrimmed, quotedId, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
 import { joinRow, type ArchivedMessage } from './archived-rows.ts';
 import { FetchedImage } from './images/fetched.ts';
 import type { ImageName } from './images/image.ts';
 import type { ImageMark, ImagePart, PageRange } from './images/queries.ts';
-import type { ArchiveRead, ArchiveReader, ArchiveUnavailable, RangeQuery } from './reader.ts';
+import type { ArchiveRead, ArchiveReader, ArchiveUnavailable, Life, RangeQuery } from './reader.ts';
 
 /** Bounds of one fetch for a window. */
 const BLOCK_MESSAGES_MIN = 64;
@@ -221,7 +221,7 @@ export class ArchiveReads {
   }
 
   /** Adds what `need` names to `pages`, within `timeoutMs`; null on success. */
-  async fetch(context: string, need: ArchiveNeed, pages: ArchivePages, timeoutMs: number): Promise<ArchiveFailure | null> {
+  async fetch(life: Life, need: ArchiveNeed, pages: ArchivePages, timeoutMs: number): Promise<ArchiveFailure | null> {
     if (this.reader === null) return OFF;
     if (need.what === 'image') {
       const part = await this.image(need, need, timeoutMs);
@@ -232,11 +232,11 @@ export class ArchiveReads {
       return { code: 'payload_too_large', message: `This answer needs more than ${READ_BYTES_MAX} bytes from the archive. Request fewer tokens (budget_tokens) or a later version.`, retryAfterSeconds: 0 };
     }
     if (need.what === 'seqAfter') {
-      const found = await within(timeoutMs, this.reader.firstSeqAfter(context, need.version, need.to), TIMEOUT);
+      const found = await within(timeoutMs, this.reader.firstSeqAfter(life, need.version, need.to), TIMEOUT);
       if (found.ok) pages.addSeqAfter(need.version, found.value);
       return found.ok ? null : found;
     }
-    const page = await this.page(context, need, timeoutMs);
+    const page = await this.page(life, need, timeoutMs);
     if (page.ok) pages.add(need.from, need.to, page.value);
     return page.ok ? null : page;
   }
@@ -260,7 +260,9 @@ export class ArchiveReads {
         else if (++refetches <= REFETCHES_MAX) await sleep(REFETCH_MS);
         else throw new ApiError('archive_unavailable', 'The archive has another content of a message than this replica expects. Restore Postgres and the cluster from the same backup.', {}, PERMANENT_SECONDS);
         missed = key;
-        const failure = await this.fetch(context, need, fetched, deadline - performance.now());
+        const header = stored.header(context);
+        const life = { context, incarnation: header === undefined ? 0 : incarnationOf(header) };
+        const failure = await this.fetch(life, need, fetched, deadline - performance.now());
         // An image never changes.
         if (failure === null && need.what !== 'image') await catchUp?.();
         // If the context was purged or its replica removed meanwhile, the next attempt says so.
@@ -280,8 +282,8 @@ export class ArchiveReads {
   }
 
   /** Messages from `from` on without gaps: up to `to`, or fewer but at least one where they exceed `bytesMax`. */
-  page(context: string, range: RangeQuery, timeoutMs: number): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
-    return this.reader === null ? Promise.resolve(OFF) : within(timeoutMs, this.reader.readRange(context, range), TIMEOUT);
+  page(life: Life, range: RangeQuery, timeoutMs: number): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
+    return this.reader === null ? Promise.resolve(OFF) : within(timeoutMs, this.reader.readRange(life, range), TIMEOUT);
   }
 }
 

@@ -25,6 +25,12 @@ export interface ArchiveUnavailable {
 
 export type ArchiveRead<T> = { readonly ok: true; readonly value: T } | ArchiveUnavailable;
 
+/** One life of a context. A restore begins another one, with the same id and seqs. */
+export interface Life {
+  readonly context: string;
+  readonly incarnation: number;
+}
+
 /** Archived messages only: a missing one is an error. */
 export interface RangeQuery {
   readonly from: number;
@@ -37,11 +43,16 @@ export interface RangeQuery {
 /** Another cluster's archive may have a context with the same id. Images have their digests instead. */
 const isOwnedBy = (cluster: string): string => `(SELECT cluster_id FROM fastpaca_archive) = ${cluster}`;
 
+/** An archive that is behind or ahead may have another life of the context. A deleted row of `contexts` proves nothing. */
+const isOfLife = (incarnation: string): string => `NOT EXISTS (SELECT FROM contexts WHERE id = $1 AND incarnation <> ${incarnation})`;
+
+const HAS_ENDED = `SELECT FROM contexts WHERE id = $1 AND (incarnation > $2 OR incarnation = $2 AND status = 'purged')`;
+
 /** Sums up sizes without reading the bodies, so that Postgres sends no more than fits. */
 const RANGE = `
 SELECT seq::float8 AS seq, version::float8 AS version, body, row_head AS "rowHead" FROM (
   SELECT seq, version, body, row_head, sum(octet_length(body)) OVER (ORDER BY seq ROWS UNBOUNDED PRECEDING) AS upto
-  FROM messages WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND ${isOwnedBy('$5')} ORDER BY seq) AS page
+  FROM messages WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND ${isOwnedBy('$5')} AND ${isOfLife('$6')} ORDER BY seq) AS page
 WHERE upto <= $4 OR seq = $2 ORDER BY seq`;
 
 /** Binary search over the primary key: versions rise with seqs, and seqs have no gaps. */
@@ -50,7 +61,7 @@ WITH RECURSIVE search(low, high) AS (
   SELECT 1::bigint, $3::bigint + 1
   UNION ALL
   SELECT CASE WHEN m.version > $2 THEN s.low ELSE (s.low + s.high) / 2 + 1 END, CASE WHEN m.version > $2 THEN (s.low + s.high) / 2 ELSE s.high END
-  FROM search s JOIN messages m ON m.context_id = $1 AND m.seq = (s.low + s.high) / 2 WHERE s.low < s.high AND ${isOwnedBy('$4')}
+  FROM search s JOIN messages m ON m.context_id = $1 AND m.seq = (s.low + s.high) / 2 WHERE s.low < s.high AND ${isOwnedBy('$4')} AND ${isOfLife('$5')}
 )
 SELECT low::float8 AS low, high::float8 AS high FROM search ORDER BY high - low LIMIT 1`;
 
@@ -74,21 +85,22 @@ export class ArchiveReader {
   }
 
   /** Messages from `from` on, ascending without gaps; fewer than up to `to` where the page is full. */
-  readRange(context: string, { from, to, bytesMax }: RangeQuery): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
+  readRange(life: Life, { from, to, bytesMax }: RangeQuery): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
+    const { context, incarnation } = life;
     return this.attempt(async () => {
-      const { rows } = await this.options.pool.query<ArchivedMessage>(RANGE, [context, from, to, bytesMax, this.options.owner()]);
+      const { rows } = await this.options.pool.query<ArchivedMessage>(RANGE, [context, from, to, bytesMax, this.options.owner(), incarnation]);
       const gap = rows.findIndex(({ seq }, i) => seq !== from + i);
-      if (rows.length === 0 || gap !== -1) throw new MissingRowsError(context, from + Math.max(0, gap));
+      if (rows.length === 0 || gap !== -1) throw new MissingRowsError(life, from + Math.max(0, gap));
       return this.options.withoutErased(context, rows);
     });
   }
 
   /** The smallest seq up to `archivedSeq` whose version is above `version`; archivedSeq + 1 when there is none. */
-  firstSeqAfter(context: string, version: number, archivedSeq: number): Promise<ArchiveRead<number>> {
+  firstSeqAfter(life: Life, version: number, archivedSeq: number): Promise<ArchiveRead<number>> {
     return this.attempt(async () => {
-      const { rows } = await this.options.pool.query<{ low: number; high: number }>(FIRST_AFTER, [context, version, archivedSeq, this.options.owner()]);
+      const { rows } = await this.options.pool.query<{ low: number; high: number }>(FIRST_AFTER, [life.context, version, archivedSeq, this.options.owner(), life.incarnation]);
       const [found] = rows;
-      if (found === undefined || found.low < found.high) throw new MissingRowsError(context, found === undefined ? 1 : Math.floor((found.low + found.high) / 2));
+      if (found === undefined || found.low < found.high) throw new MissingRowsError(life, found === undefined ? 1 : Math.floor((found.low + found.high) / 2));
       return found.low;
     });
   }
@@ -102,7 +114,7 @@ export class ArchiveReader {
     const erased = await this.attempt(() => isImageErased(this.options.pool, name));
     if (!erased.ok) return erased;
     if (erased.value) return unavailable('An erasure has changed this conversation while it was read from the archive. Retry.', 1);
-    if (!(await this.isPurged(name.context))) this.options.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
+    if (!(await this.findsRow(IS_PURGED, [name.context]))) this.options.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
     return unavailable(`The conversation ${quotedId(name.context)} is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point. If it is lost for good, 'fastpaca archive adopt' shows what can be rebuilt.`, PERMANENT_SECONDS);
   }
 
@@ -116,16 +128,16 @@ export class ArchiveReader {
     return this.attempt(() => findImageMarks(this.options.pool, marks));
   }
 
-  private async explain({ context, seq, message }: MissingRowsError): Promise<string> {
+  private async explain({ life: { context, incarnation }, seq, message }: MissingRowsError): Promise<string> {
     if (this.options.isRefused()) return ARCHIVE_UNUSABLE;
     // Also after a purge that this replica has not applied yet: a retry then finds no context.
-    if (await this.isPurged(context)) return 'This context was purged in the archive, and its older messages were only there. A retry does not help. Restore Postgres from the same backup as the cluster, or purge the context.';
+    if (await this.findsRow(HAS_ENDED, [context, incarnation])) return 'This context was purged in the archive, and its older messages were only there. A retry does not help. Restore Postgres from the same backup as the cluster, or purge the context.';
     this.options.log.error({ type: 'archive_incomplete', context_id: context, seq }, message);
     return `The archive lacks message ${seq} of this context. A retry does not help. Restore Postgres from a backup that is at least as new as the cluster.`;
   }
 
-  private async isPurged(context: string): Promise<boolean> {
-    const answer = await this.options.pool.query(IS_PURGED, [context]).catch(() => null);
+  private async findsRow(query: string, values: unknown[]): Promise<boolean> {
+    const answer = await this.options.pool.query(query, values).catch(() => null);
     return answer !== null && answer.rows.length > 0;
   }
 
@@ -156,12 +168,12 @@ export class ArchiveReader {
 
 /** Archived rows were deleted, or Postgres was restored from an older backup. */
 class MissingRowsError extends Error {
-  readonly context: string;
+  readonly life: Life;
   readonly seq: number;
 
-  constructor(context: string, seq: number) {
+  constructor(life: Life, seq: number) {
     super(`message ${seq} is missing from the archive: it was deleted, or Postgres lost acknowledged rows`);
-    this.context = context;
+    this.life = life;
     this.seq = seq;
   }
 }

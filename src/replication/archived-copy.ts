@@ -251,11 +251,11 @@ export class ArchivedCopy {
 
   /** Ends early at a message that was purged or erased after the snapshot. */
   async *#messages(run: Run): AsyncGenerator<{ seq: number; row: Uint8Array }> {
-    const { context, ranges } = run;
+    const { context, ranges, incarnation = 0 } = run;
     for (let i = 0; i < ranges.length; i += 2) {
       for (let from = ranges[i] ?? 0, end = ranges[i + 1] ?? 0; from < end;) {
         const range = { from, to: Math.min(end, from + PAGE_MESSAGES) - 1, bytesMax: PAGE_BYTES };
-        const page = await this.#source.cold.page(context, range, PAGE_MS);
+        const page = await this.#source.cold.page({ context, incarnation }, range, PAGE_MS);
         if (!page.ok) {
           if (isGone(run, await this.#source.currentRows(context))) return;
           if (page.isMissing === true) throw new LossError('messages');

@@ -45,7 +45,7 @@ export async function confirmHits(hits: readonly ArchivedHit[], check: HitCheck)
   }
 }
 
-/** A read takes a trimmed message from the archive, whichever life wrote it there. */
+/** The hit may be of another life of the context, or of an earlier owner of its id. */
 async function isSameContext({ context, origin }: ArchivedHit, check: HitCheck): Promise<boolean> {
   const verb = { verb: 'get', withIncarnation: true } as const;
   const { body } = await check.reads.read(context, verb, 'linearizable', check.client);

@@ -72,7 +72,7 @@ async function restoreAll(id: string, { ranges, erasedVersion, incarnation, isLo
   for (let i = 0; i < ranges.length; i += 2) {
     const end = ranges[i + 1] ?? 0;
     for (let from = ranges[i] ?? 0; from < end; ) {
-      const page = await archive.page(id, { from, to: Math.min(end, from + COMMAND_MESSAGES - messages.length) - 1, bytesMax: COMMAND_BYTES - bytes }, deadline - performance.now());
+      const page = await archive.page({ context: id, incarnation }, { from, to: Math.min(end, from + COMMAND_MESSAGES - messages.length) - 1, bytesMax: COMMAND_BYTES - bytes }, deadline - performance.now());
       if (!page.ok) throw new ApiError(page.code, page.message, { outcome: 'not_applied' }, page.retryAfterSeconds);
       for (const message of page.value) {
         messages.push({ seq: message.seq, row: joinRow(message) });

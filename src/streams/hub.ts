@@ -425,8 +425,8 @@ export class StreamHub {
   }
 
   private async fetchMiss(stream: Stream): Promise<void> {
-    const { miss, topic: { context, group } } = stream;
-    const failure = miss === null ? null : await this.source.archive.fetch(context, miss.need, miss.fetched, ARCHIVE_MS_MAX);
+    const { miss, incarnation = 0, topic: { context, group } } = stream;
+    const failure = miss === null ? null : await this.source.archive.fetch({ context, incarnation }, miss.need, miss.fetched, ARCHIVE_MS_MAX);
     this.archiveReads--;
     this.readArchive();
     // The archive may have an edit that this replica has not applied yet.

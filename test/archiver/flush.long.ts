@@ -122,7 +122,7 @@ describe('flushing', () => {
     const limitOf = (statement: string): unknown => Object(mock.calls.find((call) => String(call.arguments[0]).includes(statement))?.this).connectionParameters?.statement_timeout;
     const [flush, indexing, read, find] = ['INSERT INTO fastpaca_unindexed (', 'DELETE FROM fastpaca_unindexed WHERE', 'sum(octet_length(body)) OVER', 'AS snippet'];
     await until('the index', () => source.done && limitOf(indexing) !== undefined);
-    await reader.readRange('c-0', { from: 1, to: 1, bytesMax: 1e6 });
+    await reader.readRange({ context: 'c-0', incarnation: 0 }, { from: 1, to: 1, bytesMax: 1e6 });
     await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 });
     assert.deepEqual([flush, indexing, read, find].map(limitOf).map(Number), [30_000, 30_000, 4000, 4000]);
   });
@@ -289,7 +289,7 @@ describe('Postgres trouble', () => {
       await until('flushing', () => metrics.of('inserted') > before);
       await server.stop(round % 2 === 0 ? 'crash' : 'fast');
       fill(30, 10);
-      const page = await archive?.reader.readRange('c-0', { from: 1, to: 1, bytesMax: 1e6 });
+      const page = await archive?.reader.readRange({ context: 'c-0', incarnation: 0 }, { from: 1, to: 1, bytesMax: 1e6 });
       assert.equal(page?.ok, false);
       await server.run();
       await assertMarksHold();

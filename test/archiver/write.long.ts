@@ -244,23 +244,23 @@ describe('reads', () => {
   });
 
   test('a page is the stored bytes in order, within its bounds', async () => {
-    const page = await reader.readRange('long', { from: 100, to: 149, bytesMax: 1e9 });
+    const page = await reader.readRange({ context: 'long', incarnation: 0 }, { from: 100, to: 149, bytesMax: 1e9 });
     assert.ok(page.ok);
     assert.deepEqual(page.value.map(({ seq }) => seq), Array.from({ length: 50 }, (_, i) => 100 + i));
     for (const { seq, body } of page.value) assert.deepEqual(body, Buffer.from(source.stored('long').messages[seq - 1]?.body ?? []));
     const three = page.value.slice(0, 3).reduce((sum, { body }) => sum + body.length, 0);
-    const few = await reader.readRange('long', { from: 100, to: 2000, bytesMax: three });
+    const few = await reader.readRange({ context: 'long', incarnation: 0 }, { from: 100, to: 2000, bytesMax: three });
     assert.equal(few.ok && few.value.length, 3);
-    const one = await reader.readRange('long', { from: 100, to: 2000, bytesMax: 1 });
+    const one = await reader.readRange({ context: 'long', incarnation: 0 }, { from: 100, to: 2000, bytesMax: 1 });
     assert.equal(one.ok && one.value.length, 1);
-    const end = await reader.readRange('long', { from: 2495, to: 2498, bytesMax: 1e9 });
+    const end = await reader.readRange({ context: 'long', incarnation: 0 }, { from: 2495, to: 2498, bytesMax: 1e9 });
     assert.equal(end.ok && end.value.at(-1)?.seq, 2498);
   });
 
   test('the first message after a version is found wherever it is', async () => {
     // Versions equal seqs up to the compaction, which took one version.
     for (const [version, seq] of [[0, 1], [1, 2], [999, 1000], [2499, 2500], [2500, 2501], [2501, 2501], [2502, 2502], [9999, 2502]] as const) {
-      const found = await reader.firstSeqAfter('long', version, COUNT + 1);
+      const found = await reader.firstSeqAfter({ context: 'long', incarnation: 0 }, version, COUNT + 1);
       assert.equal(found.ok && found.value, seq, `after version ${version}`);
     }
   });
@@ -268,29 +268,40 @@ describe('reads', () => {
   test('a hole is never passed over: somebody deleted what was archived', async () => {
     await writeBatch(client, [conversation('holed', [{}, {}, {}, {}]).entry]);
     await database.query(`DELETE FROM messages WHERE context_id = 'holed' AND seq = 3`);
-    const page = await reader.readRange('holed', { from: 1, to: 4, bytesMax: 1e9 });
+    const page = await reader.readRange({ context: 'holed', incarnation: 0 }, { from: 1, to: 4, bytesMax: 1e9 });
     assert.equal(page.ok, false);
     assert.ok(log.has('archive_incomplete'));
-    const sound = await reader.readRange('holed', { from: 1, to: 2, bytesMax: 1e9 });
+    const sound = await reader.readRange({ context: 'holed', incarnation: 0 }, { from: 1, to: 2, bytesMax: 1e9 });
     assert.equal(sound.ok && sound.value.length, 2);
+  });
+
+  test('another life of a context is not read, and only a former one is a hole', async () => {
+    await writeBatch(client, [conversation('lives', [{}, {}]).entry]);
+    await database.query(`UPDATE contexts SET incarnation = 5 WHERE id = 'lives'`);
+    const answers = async (incarnation: number): Promise<string> => {
+      const life = { context: 'lives', incarnation };
+      const reads = [await reader.readRange(life, { from: 1, to: 2, bytesMax: 1e9 }), await reader.firstSeqAfter(life, 1, 2)];
+      return reads.map((read) => (read.ok ? 'ok' : /purged|lacks/.exec(read.message)?.[0])).join();
+    };
+    assert.deepEqual([await answers(0), await answers(5), await answers(9)], ['purged,purged', 'ok,ok', 'lacks,lacks']);
   });
 
   test('a context that is erased under a read is no hole in the archive', async () => {
     await writeBatch(client, [conversation('erased-while-read', [{}, {}]).entry]);
     await erase('context', { context: 'erased-while-read' });
     const before = log.lines.length;
-    const page = await reader.readRange('erased-while-read', { from: 1, to: 2, bytesMax: 1e9 });
+    const page = await reader.readRange({ context: 'erased-while-read', incarnation: 0 }, { from: 1, to: 2, bytesMax: 1e9 });
     assert.equal(page.ok, false);
     assert.equal(log.lines.length, before);
   });
 
   test('Postgres that is not there answers unavailable, and the next reads do not wait for it', async () => {
     const nowhere = openAccess(`postgres://postgres@127.0.0.1:${await freePort()}/postgres`, { log });
-    const answer = await nowhere.reader.readRange('long', { from: 1, to: 2, bytesMax: 1e6 });
+    const answer = await nowhere.reader.readRange({ context: 'long', incarnation: 0 }, { from: 1, to: 2, bytesMax: 1e6 });
     assert.ok(!answer.ok && answer.code === 'archive_unavailable' && answer.retryAfterSeconds >= 1);
     const tried = log.lines.length;
     assert.equal(log.lines.at(-1)?.['type'], 'archive_read_failed');
-    assert.equal((await nowhere.reader.readRange('long', { from: 1, to: 2, bytesMax: 1e6 })).ok, false);
+    assert.equal((await nowhere.reader.readRange({ context: 'long', incarnation: 0 }, { from: 1, to: 2, bytesMax: 1e6 })).ok, false);
     assert.equal(log.lines.length, tried, 'the second read did not try');
     await nowhere.close();
   });
@@ -358,7 +369,7 @@ describe('erasure', () => {
     assert.deepEqual(await rowVersions(), erased, 'a repeated erasure changes no row');
     const rows = await database.query<{ seq: number; parts: unknown }>(`SELECT seq::int, parts IS NULL AS "isErased" FROM messages WHERE context_id = 'in-part' ORDER BY seq`);
     assert.deepEqual(rows, [false, true, true, false].map((isErased, i) => ({ seq: i + 1, isErased })));
-    const page = await reader.readRange('in-part', { from: 1, to: 4, bytesMax: 1e9 });
+    const page = await reader.readRange({ context: 'in-part', incarnation: 0 }, { from: 1, to: 4, bytesMax: 1e9 });
     const found = page.ok ? page.value.map((message) => decodeMessageRow(joinRow(message)) ?? assert.fail()) : assert.fail();
     assert.deepEqual(found.map(({ isErased = false }) => isErased), [false, true, true, false]);
     assert.deepEqual(await rejectedOf({ ...entry, messages }), [], 'a repeated flush, erased on both sides');

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { joinRow, splitRow, type ArchivedMessage, type ArchiveMessage } from '../../archiver/archived-rows.ts';
 import { ArchivePages, ArchiveReads } from '../../archiver/index.ts';
-import type { ArchiveRead, ArchiveReader, RangeQuery } from '../../archiver/reader.ts';
+import type { ArchiveRead, ArchiveReader, Life, RangeQuery } from '../../archiver/reader.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { LongReads } from '../../src/reads/long-reads.ts';
@@ -41,7 +41,7 @@ class MemoryArchive implements Reader {
     this.whole = whole;
   }
 
-  async readRange(context: string, { from, to, bytesMax }: RangeQuery): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
+  async readRange({ context }: Life, { from, to, bytesMax }: RangeQuery): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
     await Promise.resolve();
     this.fetches++;
     this.trimAt();
@@ -59,7 +59,7 @@ class MemoryArchive implements Reader {
     return { ok: true, value: page };
   }
 
-  async firstSeqAfter(context: string, version: number, archivedSeq: number): Promise<ArchiveRead<number>> {
+  async firstSeqAfter({ context }: Life, version: number, archivedSeq: number): Promise<ArchiveRead<number>> {
     await Promise.resolve();
     this.fetches++;
     this.trimAt();
@@ -276,7 +276,7 @@ describe('a replay across the seam', () => {
     for (let chunk = replay.next(LIMITS); ; chunk = replay.next(LIMITS)) {
       frames.push(...chunk.frames.map(({ json }) => json.toString()));
       if (chunk.state === 'current' || chunk.state === 'ended') return frames;
-      if (chunk.miss !== undefined) assert.equal(await cold.fetch('c', chunk.miss.need, chunk.miss.fetched, 1000), null);
+      if (chunk.miss !== undefined) assert.equal(await cold.fetch({ context: 'c', incarnation: 0 }, chunk.miss.need, chunk.miss.fetched, 1000), null);
     }
   }
 
