@@ -97,7 +97,7 @@ export class ArchiveControl {
 
   async status(): Promise<ArchiveStatus> {
     const { self, peers } = this.#options;
-    const asked = [[self, this.#report()] as const, ...peers.ask()];
+    const asked = [[self, this.#report()] as const, ...peers.askRunning()];
     const answers = await Promise.all(asked.map(async ([node, own]) => ({ node, own: await own })));
     const nodes = answers
       .map(({ node, own }) => ({ node, state: own?.state ?? ('unknown' as const) }))
@@ -105,7 +105,10 @@ export class ArchiveControl {
     const order = Object.keys(MESSAGES) as ArchiveState[];
     const state = order.find((each) => nodes.some((node) => node.state === each)) ?? 'none';
     const reason = answers.find(({ own }) => own?.state === state)?.own?.reason;
-    return { state, message: reason ? `${MESSAGES[state]}: ${reason}` : MESSAGES[state], nodes };
+    const cause = reason ? `${MESSAGES[state]}: ${reason}` : MESSAGES[state];
+    const silent = nodes.filter((each) => each.state === 'unknown').map(({ node }) => node);
+    const message = silent.length > 0 ? `${cause}. No answer from ${silent.join(', ')}` : cause;
+    return { state, message, nodes };
   }
 
   /** Makes this node's database the archive. Resolves once its repair has begun. Throws ApiError. */

@@ -4,6 +4,8 @@ import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.
 
 /** Above the time in which a node gives up on its Postgres. */
 const ANSWER_MS = 6000;
+/** For a question that a node answers from memory. */
+const RUNNING_MS = 1500;
 
 export interface ArchivePeersOptions {
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
@@ -47,5 +49,21 @@ export class ArchivePeers {
         .filter(isAsked)
         .map((node) => [node, askOne(node)]),
     );
+  }
+
+  /**
+   * Like `ask`, but soon gives up on a frozen node. A shorter time limit for the report would also
+   * hide a node that waits for its Postgres.
+   */
+  askRunning(): Map<string, Promise<NodeReport | null>> {
+    const reports = this.ask();
+    for (const [node, report] of reports) {
+      const ifRunning = this.#ackedRequests.send(node, {}, RUNNING_MS).then(
+        () => report,
+        () => null,
+      );
+      reports.set(node, Promise.race([report, ifRunning]));
+    }
+    return reports;
   }
 }
