@@ -149,23 +149,30 @@ export class Trims {
     // Small ones do not wait for large ones.
     const waiting = trims.toSorted((a, b) => a.rows - b.rows);
     while (waiting.length > 0 && !isClosed()) {
-      let rows = 0;
-      const end = waiting.findIndex((trim) => (rows += trim.rows) > TRIM_ROWS_AT_ONCE);
+      const batch = takeBatch(waiting);
       await this.#waitForDisk();
-      const some = waiting.splice(0, end === -1 ? waiting.length : end);
-      const steps = new Map(some.map((trim) => [trim, this.#nextStep(trim)]));
+      const steps = new Map(batch.map((trim) => [trim, this.#nextStep(trim)]));
       const staying = await missing.among([...steps.values()].flat());
-      const isCounted = ({ context }: ArchiveAck): boolean => !staying.has(context);
       const proposed = [...steps].map(async ([trim, step]) => {
-        trim.acks = trim.acks.filter(isCounted);
-        const hasTrimmed = await this.#propose(trim, step.filter(isCounted));
-        trim.rows = this.#trimmable(trim.acks);
-        const hasAdvanced = hasTrimmed || !step.every(isCounted);
-        if (hasAdvanced && trim.rows > 0) isLeft.add(trim);
+        if (await this.#advance(trim, step, staying)) isLeft.add(trim);
       });
       await Promise.all(proposed);
     }
     return isLeft;
+  }
+
+  /** Proposes a step without the contexts that must stay. True if the trim needs another step. */
+  async #advance(
+    trim: Trim,
+    step: readonly ArchiveAck[],
+    staying: ReadonlySet<string>,
+  ): Promise<boolean> {
+    const isCounted = ({ context }: ArchiveAck): boolean => !staying.has(context);
+    trim.acks = trim.acks.filter(isCounted);
+    const hasTrimmed = await this.#propose(trim, step.filter(isCounted));
+    trim.rows = this.#trimmable(trim.acks);
+    const hasAdvanced = hasTrimmed || !step.every(isCounted);
+    return hasAdvanced && trim.rows > 0;
   }
 
   /** The marks for one command. They let it trim only what is counted, whatever is applied before it. */
@@ -211,6 +218,16 @@ export class Trims {
   #header(context: string): ContextHeader | undefined {
     return this.#node.rowsOf(context).header(context);
   }
+}
+
+/** Removes the first trims from `waiting`, as many as may run at once. */
+function takeBatch(waiting: Trim[]): Trim[] {
+  let rows = 0;
+  for (const [index, trim] of waiting.entries()) {
+    rows += trim.rows;
+    if (rows > TRIM_ROWS_AT_ONCE) return waiting.splice(0, index);
+  }
+  return waiting.splice(0);
 }
 
 function marksOf(context: string, header: ContextHeader): ArchiveAck {
