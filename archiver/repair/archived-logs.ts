@@ -8,19 +8,11 @@ import {
   type Rows,
 } from '../../src/contexts/records/index.ts';
 import type { Queryable } from '../postgres.ts';
+import { countedBatches } from './counts.ts';
 
 export interface NamedHeader {
   readonly context: string;
   readonly header: ContextHeader;
-}
-
-export interface ArchivedLog {
-  /** Messages up to the header's last one that the tables lack. */
-  readonly missing: SeqRanges;
-}
-
-export function emptyLog({ lastSeq }: ContextHeader): ArchivedLog {
-  return { missing: gaps([], 1, lastSeq + 1) };
 }
 
 /** `runs`: the first and the end of each run of seqs without a gap. */
@@ -34,21 +26,21 @@ FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[]) AS n(id, incarnation
     GROUP BY run) AS runs) AS m
 WHERE (SELECT incarnation = n.incarnation AND status <> 'purged' FROM contexts WHERE id = n.id) IS NOT FALSE`;
 
-/** Messages that one statement counts, unless a single context has more. */
-const COUNTED_MESSAGES = 50_000;
-
 interface LogRow {
   readonly context: string;
   readonly runs: readonly SeqRanges[];
 }
 
-/** Leaves out the contexts of which the archive has another life. */
-export async function archivedLogs(
+/**
+ * By context, the messages up to the header's last one that the tables lack. Leaves out the
+ * contexts of which the archive has another life.
+ */
+export async function missingMessages(
   client: Queryable,
   contexts: readonly NamedHeader[],
-): Promise<Map<string, ArchivedLog>> {
-  const logs = new Map<string, ArchivedLog>();
-  for (const batch of batchesOf(contexts)) {
+): Promise<Map<string, SeqRanges>> {
+  const missing = new Map<string, SeqRanges>();
+  for (const batch of countedBatches(contexts, ({ header }) => header.lastSeq)) {
     const lastSeqs = new Map(batch.map(({ context, header }) => [context, header.lastSeq]));
     const { rows } = await client.query<LogRow>(LOGS, [
       batch.map(({ context }) => context),
@@ -56,25 +48,10 @@ export async function archivedLogs(
       batch.map(({ header }) => header.lastSeq),
       batch.map(({ header }) => header.salvagedVersion ?? 0),
     ]);
-    for (const { context, runs } of rows) {
-      const missing = gaps(runs.flat(), 1, (lastSeqs.get(context) ?? 0) + 1);
-      logs.set(context, { missing });
-    }
+    for (const { context, runs } of rows)
+      missing.set(context, gaps(runs.flat(), 1, (lastSeqs.get(context) ?? 0) + 1));
   }
-  return logs;
-}
-
-function* batchesOf(contexts: readonly NamedHeader[]): Generator<NamedHeader[]> {
-  const batch: NamedHeader[] = [];
-  let messages = 0;
-  for (const next of contexts) {
-    batch.push(next);
-    messages += next.header.lastSeq;
-    if (messages < COUNTED_MESSAGES) continue;
-    messages = 0;
-    yield batch.splice(0);
-  }
-  if (batch.length > 0) yield batch;
+  return missing;
 }
 
 const STALE = `

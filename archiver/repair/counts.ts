@@ -2,6 +2,9 @@
 import { columnsOf } from '../parameters.ts';
 import type { Queryable } from '../postgres.ts';
 
+/** Messages that one statement counts, unless a single context has more. */
+const COUNTED_MESSAGES = 50_000;
+
 export interface MessageRange {
   readonly context: string;
   readonly from: number;
@@ -31,4 +34,21 @@ export async function lackingContexts(
     integers(({ editedVersion }) => editedVersion),
   ]);
   return rows.map(({ context }) => context);
+}
+
+/** Splits contexts into batches, each with about as many messages as one statement may count. */
+export function* countedBatches<T>(
+  contexts: readonly T[],
+  messagesOf: (context: T) => number,
+): Generator<T[]> {
+  const batch: T[] = [];
+  let messages = 0;
+  for (const next of contexts) {
+    batch.push(next);
+    messages += messagesOf(next);
+    if (messages < COUNTED_MESSAGES) continue;
+    messages = 0;
+    yield batch.splice(0);
+  }
+  if (batch.length > 0) yield batch;
 }

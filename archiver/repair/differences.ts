@@ -20,10 +20,8 @@ import {
 import type { ArchiveNode } from '../backlog.ts';
 import type { Queryable } from '../postgres.ts';
 import { endedLife, withRemains, type EndedLife } from './context-repair.ts';
+import { countedBatches } from './counts.ts';
 import { readOwn } from './own-rows.ts';
-
-/** Messages that one statement counts, unless a single context has more. */
-const COUNTED_MESSAGES = 50_000;
 
 interface ExpectedState {
   readonly id: string;
@@ -99,16 +97,9 @@ export async function differingContexts(
 
 async function lacking(db: Queryable, all: readonly Expected[]): Promise<string[]> {
   const ids: string[] = [];
-  let batch: Expected[] = [];
-  let messages = 0;
-  for (const expected of all) {
-    batch.push(expected);
-    messages += expected.seq;
-    if (messages < COUNTED_MESSAGES && expected !== all.at(-1)) continue;
+  for (const batch of countedBatches(all, ({ seq }) => seq)) {
     const { rows } = await db.query<{ id: string }>(LACKING, [JSON.stringify(batch)]);
     ids.push(...rows.map(({ id }) => id));
-    batch = [];
-    messages = 0;
   }
   return ids;
 }

@@ -1,5 +1,5 @@
 /** Finds the contexts of which the archive lacks something that has left the nodes, and settles them. */
-import { minus, union, within, type SeqRanges } from '../../src/base/seq-ranges.ts';
+import { gaps, minus, union, within, type SeqRanges } from '../../src/base/seq-ranges.ts';
 import {
   erasedSeqs,
   isCold,
@@ -12,7 +12,7 @@ import {
 } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
 import type { Queryable } from '../postgres.ts';
-import { archivedLogs, emptyLog, staleMessages, type NamedHeader } from './archived-logs.ts';
+import { missingMessages, staleMessages, type NamedHeader } from './archived-logs.ts';
 import { lostImages } from './lost-images.ts';
 import { readRemains } from './remains.ts';
 
@@ -74,11 +74,11 @@ async function messageLosses(
   contexts: readonly NamedHeader[],
   rowsOf: ArchiveNode['rowsOf'],
 ): Promise<Loss[]> {
-  const logs = client && (await archivedLogs(client, contexts));
+  const absent = client && (await missingMessages(client, contexts));
   const ids = contexts.map(({ context }) => context);
   const stale = client && (await staleMessages(client, ids, rowsOf));
   return contexts.flatMap(({ context, header }): Loss[] => {
-    const { missing } = logs?.get(context) ?? emptyLog(header);
+    const missing = absent?.get(context) ?? gaps([], 1, header.lastSeq + 1);
     const trimmed = trimmedRanges(header);
     const edited = stale?.get(context) ?? [];
     const lacking = union(minus(trimmed, minus(trimmed, missing)), edited);
