@@ -46,6 +46,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'admin/start',
       'admin/upstream-check',
       'archiver/cluster',
+      'archiver/former-life',
       'archiver/people',
       'archiver/repair',
       'archiver/salvage',
