@@ -169,6 +169,20 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/archiver/proofs.test.ts',
     test: 'a write is settled only once its leader has seen it in Postgres after the grace',
   },
+  'connection-outlives-error': {
+    source: 'archiver/pool.ts',
+    from: 'this.#options.onError?.();',
+    to: 'void 0;',
+    file: 'test/archiver/pool.test.ts',
+    test: 'an error of the server or the role replaces the connections of both pools',
+  },
+  'ageless-connection': {
+    source: 'archiver/pool.ts',
+    from: 'this.#options.ageMsMax ?? AGES.readMsMax',
+    to: '3_600_000',
+    file: 'test/archiver/pool.test.ts',
+    test: 'a connection without an error ends at its maximum age',
+  },
   'trim-uncounted': {
     source: 'archiver/trims.ts',
     from: '!staying.has(context)',
