@@ -1,14 +1,13 @@
 /** Labels of a context: its tenant, application, owner and session, and its branches. */
 import type { SeqRanges } from '../../src/base/seq-ranges.ts';
 import {
-  isShared,
+  billedIn,
   labelledFields,
+  ownershipOf,
   PERSON_LENGTH_MAX,
   plainId,
-  retainedFields,
   storedId,
   tenantOf,
-  USER_FIELD,
   type Labels,
 } from '../../src/contexts/records/index.ts';
 import type { ContextSlice } from '../backlog.ts';
@@ -46,7 +45,7 @@ export function labelRow({ context, state }: ContextSlice): object {
     tenant: storableText(tenantOf(context)),
     plain_id: plainId(context),
     app: storableText(fields.get('app')),
-    user_id: storableText(userOf(state, fields.get(USER_FIELD))),
+    user_id: storableText(userOf(state)),
     session_id: storableText(fields.get('session_id')),
     continues: storableText(continues && storedId(tenantOf(context), continues)),
     incarnation: state.restored?.incarnation ?? 0,
@@ -56,12 +55,10 @@ export function labelRow({ context, state }: ContextSlice): object {
   };
 }
 
-/** The owner, as the API shows it. `named`: by the metadata, which in a shared context means nothing. */
-function userOf(labels: Labels, named: string | undefined): string | undefined {
-  if (labels.ownership !== undefined && isShared(labels.ownership)) return undefined;
-  const user = retainedFields(labels)[USER_FIELD] ?? named;
-  // An index entry of Postgres is bounded, and metadata is not.
-  return user !== undefined && user.length <= PERSON_LENGTH_MAX ? user : undefined;
+/** As in the API's bill. An index entry of Postgres is bounded, and metadata is not. */
+function userOf(labels: Labels): string | undefined {
+  const user = billedIn(ownershipOf(labels));
+  return user !== '' && user.length <= PERSON_LENGTH_MAX ? user : undefined;
 }
 
 function multirangeOf(seqs: SeqRanges): string {

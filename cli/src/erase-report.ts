@@ -7,6 +7,8 @@ const IDS_SHOWN = 10;
 export interface Matches {
   readonly whole: readonly string[];
   readonly part: readonly string[];
+  /** Among `whole`: others have written in them since the upgrade to authors. */
+  readonly withOthers: readonly string[];
 }
 
 export interface Found {
@@ -18,6 +20,8 @@ export interface Found {
 export interface Outcome extends Found {
   readonly purged: number;
   readonly redacted: number;
+  /** Ids of conversations that may still have some of the person's words. */
+  readonly leftovers: readonly string[];
   /** For this erasure, or for an earlier one. */
   readonly hasWaited: boolean;
 }
@@ -46,10 +50,26 @@ export function announce(found: readonly Found[], subject: Subject, willAsk: boo
   if (whole.length > 0 && (willAsk || part.length > 0)) {
     note(`${isPerson ? 'to be erased whole' : 'matching'}: ${firstIds(whole)}`);
   }
+  const withOthers = namesOf(found, 'withOthers', subject);
+  if (withOthers.length > 0) {
+    const reason = "their user_id names the user, but other people's messages go with them";
+    note(`${reason}: ${firstIds(withOthers)}`);
+  }
   if (part.length > 0) {
     note(`shared, to lose only the user's messages and the answers to them: ${firstIds(part)}`);
   }
   return `Erase ${amount(whole.length, part.length, which)} for good?`;
+}
+
+/** Names all of them, unlike the nodes' warning, and says what to do. Null if there are none. */
+export function leftoversAdvice(outcomes: readonly Outcome[], subject: Subject): string | null {
+  const names = outcomes.flatMap(({ tenant, leftovers }) =>
+    leftovers.map((id) => id + placeOf(tenant, subject)),
+  );
+  if (names.length === 0) return null;
+  const how =
+    "with 'fastpaca show ID'. 'fastpaca rm --purge ID' erases one whole, for all its people";
+  return `Look at ${names.join(', ')} ${how}.`;
 }
 
 export function printText(outcomes: Outcome[], subject: Subject, warnings: string[]): void {
@@ -67,6 +87,7 @@ export function printAsJson(outcomes: Outcome[], subject: Subject, warnings: str
     conversations: sum(some, 'purged'),
     ids: idsIn(some, 'whole'),
     ...(subject.isPerson && { redacted: sum(some, 'redacted'), redacted_ids: idsIn(some, 'part') }),
+    ...leftoverIds(some),
   });
   const tenants = outcomes.map((each) => ({ tenant: each.tenant, ...fieldsOf([each]) }));
   printJson({
@@ -74,6 +95,11 @@ export function printAsJson(outcomes: Outcome[], subject: Subject, warnings: str
     ...(subject.isAllTenants && { tenants }),
     ...(warnings.length === 0 ? { status: 'done' } : { status: 'maybe_incomplete', warnings }),
   });
+}
+
+function leftoverIds(outcomes: readonly Outcome[]): { leftover_ids?: string[] } {
+  const ids = outcomes.flatMap(({ leftovers }) => leftovers);
+  return ids.length === 0 ? {} : { leftover_ids: ids };
 }
 
 function resultOf(outcomes: readonly Outcome[], { which }: Subject): string {
@@ -93,10 +119,13 @@ function amount(whole: number, part: number, which: string): string {
 }
 
 function namesOf(found: readonly Found[], kind: keyof Matches, subject: Subject): string[] {
-  return found.flatMap(({ tenant, matches }) => {
-    const place = subject.isAllTenants && tenant !== null ? ` in the tenant ${tenant}` : '';
-    return (matches?.[kind] ?? []).map((id) => id + place);
-  });
+  return found.flatMap(({ tenant, matches }) =>
+    (matches?.[kind] ?? []).map((id) => id + placeOf(tenant, subject)),
+  );
+}
+
+function placeOf(tenant: string | null, { isAllTenants }: Subject): string {
+  return isAllTenants && tenant !== null ? ` in the tenant ${tenant}` : '';
 }
 
 function idsIn(found: readonly Found[], kind: keyof Matches): string[] | null {

@@ -1,6 +1,6 @@
 /** Limits the export of a person to her share of a conversation, which the server decides. */
 import type { ContextInfo, Message, Share } from '../../sdk/src/index.ts';
-import { ownContents } from '../../src/messages/own-contents.ts';
+import { ownContents, withoutOthers } from '../../src/messages/own-contents.ts';
 
 export interface Exported {
   readonly info: ContextInfo;
@@ -22,14 +22,17 @@ export function withBranches(all: readonly Message[], marked: readonly Message[]
 export function personsShare(
   { info, messages }: Exported,
   user: string,
-  { share, seqs }: Share,
+  { share, seqs, others }: Share,
 ): Exported | null {
   if (share === 'none') return null;
   if (share === 'whole') {
     // An anonymous conversation that was the history of her request shows no owner.
     const isNamed = String(info.metadata['user_id']) === user;
     const retained = { ...info.retained, user_id: user };
-    return { info: isNamed ? info : { ...info, retained }, messages };
+    return {
+      info: isNamed ? info : { ...info, retained },
+      messages: withoutOthers(messages, others),
+    };
   }
   const own = ownContents(user, seqs, messages);
   // A title may quote anybody, and the owner is another person.

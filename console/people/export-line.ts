@@ -1,6 +1,6 @@
 /** One conversation in a person's export, with the fields of `fastpaca export`. Has no IO. */
 import type { ContextInfo, Message, Share } from '../../sdk/src/client/types.ts';
-import { ownContents } from '../../src/messages/own-contents.ts';
+import { ownContents, withoutOthers } from '../../src/messages/own-contents.ts';
 
 interface Source {
   readonly info: ContextInfo;
@@ -12,9 +12,10 @@ interface Source {
 /** The metadata and settings of a shared room are not the person's, so only its `app` stays. */
 export function exportLine(
   user: string,
-  { info, share: { share, seqs }, contents }: Source,
+  { info, share: { share, seqs, others }, contents }: Source,
 ): object {
-  const own = share === 'whole' ? contents : ownContents(user, seqs, contents);
+  const own =
+    share === 'whole' ? withoutOthers(contents, others) : ownContents(user, seqs, contents);
   const branches = own.filter(({ branch }) => branch === true);
   const line = own.filter(({ branch }) => branch !== true);
   const removed = line.filter(({ replaced_at_version: at }) => at !== undefined);

@@ -3,7 +3,7 @@
  * the one before, so nothing that stays in its place is skipped or repeated. Groups are not read at one moment.
  */
 import { ArchiveReads } from '../../archiver/index.ts';
-import { decodeConfig, decodeHeader, needsCompaction, personAmong, shareOf, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
+import { decodeConfig, decodeHeader, isJoinedByOthers, needsCompaction, ownershipOf, personAmong, shareOf, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import { nullIfUnreadable } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
@@ -151,7 +151,9 @@ export class Listing {
     if (status !== null && header.status !== status) return null;
     const info = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
     const person = personAmong(terms);
-    const context = person === null ? info : withField(info, 'share', `"${shareOf(rows, { context: id, config }, person)}"`);
+    const share = person === null ? null : shareOf(rows, { context: id, config }, person);
+    const shared = share === null ? info : withField(info, 'share', `"${share}"`);
+    const context = share === 'whole' && isJoinedByOthers(ownershipOf(config)) ? withField(shared, 'has_others', 'true') : shared;
     if (preview) return withField(context, 'preview', Buffer.from(JSON.stringify({ ...previewOf(rows, id, header.lastSeq), calls })));
     return lastMessage ? withField(context, 'last_message', this.newestMessage(rows, id, header)) : context;
   }

@@ -6,6 +6,7 @@ import {
   DEFERRED_TABLES,
   filterHashes,
   isIdleBefore,
+  leftoversTerm,
   mayHaveHadTerms,
   personAmong,
   personHash,
@@ -23,7 +24,8 @@ import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.
 import { decoded } from '../base/codec.ts';
 import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
-import { GroupTerms, listedHeaderOf, type Found, type ListedRows } from './context-scan.ts';
+import { contextsWithin, GroupTerms, hasStatus, listedHeaderOf } from './context-scan.ts';
+import type { Found, ListedRows } from './context-scan.ts';
 import type { Position, ListSelection } from '../queries/index.ts';
 import type { IndexReader } from './indexes/indexes.ts';
 import { unattributedList } from './indexes/layout.ts';
@@ -88,7 +90,7 @@ interface CensusQuery {
   readonly isForErasure: boolean;
   /** Also find `expired`, which reads all expiries since the last sweep. */
   readonly withExpired?: boolean;
-  /** Also find `hasUnattributed`. */
+  /** Also find `hasUnattributed` and `leftovers`. */
   readonly withUnattributed?: boolean;
 }
 
@@ -103,6 +105,8 @@ interface Census {
   readonly expired?: readonly string[];
   /** A context with the prefix may be older than the authors of messages. */
   readonly hasUnattributed?: boolean;
+  /** Stored ids of some contexts in which the person's erasure may have left her words. */
+  readonly leftovers?: readonly string[];
 }
 
 type CensusRequest = CensusQuery & { readonly groups: readonly number[] };
@@ -118,6 +122,8 @@ interface ErasureProgress {
   readonly redacted: number;
   /** The complete erasure of a person may have missed messages that name no author. */
   readonly hasUnattributed: boolean;
+  /** As in a census. */
+  readonly leftovers: readonly string[];
 }
 
 export class Tenants {
@@ -161,8 +167,7 @@ export class Tenants {
       if (needsFence) await this.#options.people.fence(fenceHashes(tenant, filter));
       census = await this.#census({ ...query, withUnattributed });
     }
-    const hasUnattributed = census.hasUnattributed === true;
-    return { complete: isClean(), contexts: census.count, purged, redacted, hasUnattributed };
+    return { complete: isClean(), contexts: census.count, purged, redacted, ...doubtsOf(census) };
   }
 
   /** A context that fails must not keep the others from being erased, so its error comes last. */
@@ -226,6 +231,7 @@ export class Tenants {
       expired: parts.flatMap(({ expired = [] }) => expired),
       isPurging: parts.some(({ isPurging }) => isPurging),
       hasUnattributed: parts.some(({ hasUnattributed }) => hasUnattributed),
+      leftovers: parts.flatMap(({ leftovers = [] }) => leftovers),
     };
   }
 
@@ -259,7 +265,11 @@ export class Tenants {
       });
       if (request.withUnattributed !== true) return census;
       const hasUnattributed = await this.#hasUnattributed(groups, { tenant, ...sought });
-      return { ...census, hasUnattributed };
+      const leftovers: string[] = [];
+      await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+        leftovers.push(...(await firstLeftovers(rows, group, sought)));
+      });
+      return { ...census, hasUnattributed, leftovers };
     });
   }
 
@@ -276,6 +286,10 @@ export class Tenants {
     }
     return false;
   }
+}
+
+function doubtsOf({ hasUnattributed = false, leftovers = [] }: Census) {
+  return { hasUnattributed, leftovers };
 }
 
 /** The fence of a person refuses all her writes, whatever else the filter says. */
@@ -307,6 +321,18 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
     if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);
     from = { after: last.id };
   }
+}
+
+/** Of the filter's person. Other terms are ignored, because the metadata may have changed since. */
+async function firstLeftovers(rows: Rows, group: number, filter: Filter): Promise<string[]> {
+  const { prefix } = filter;
+  const terms = [leftoversTerm(tenantOf(prefix), personAmong(filter.terms) ?? '')];
+  for await (const page of contextsWithin(rows, group, { prefix, terms })) {
+    const ids = page.map(({ context }) => context);
+    const visible = ids.filter((id) => hasStatus(listedHeaderOf(rows, group, id), null));
+    if (visible.length > 0) return visible;
+  }
+  return [];
 }
 
 /** The first matching contexts of a group by their last change, so that younger ones are not read. */

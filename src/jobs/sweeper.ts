@@ -1,6 +1,6 @@
 /**
  * Twice a day, in the groups this node leads: has all replicas remove the bytes of expired contexts
- * from their files, and forgets the ids whose reservation has ended. All leaders begin at the same
+ * from their files, and forgets the ids and departures that have had their time. All leaders begin at the same
  * cluster time, because groups share files. The work follows from replicated rows and that time, so
  * neither a restart nor a new leader postpones it.
  */
@@ -8,10 +8,10 @@ import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { Job } from '../base/job.ts';
-import { archiveErasure, hasReservationEnded } from '../contexts/index.ts';
+import { archiveErasure, hasOutdatedDepartures, hasReservationEnded } from '../contexts/index.ts';
 import type { ArchiveErasure } from '../contexts/index.ts';
 import { encodeForCluster, type Router } from '../replication/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { listedPages, rowsOf, type Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { ArchiveControl } from './archive-control.ts';
 import type { Erasure } from './erasure.ts';
@@ -97,6 +97,7 @@ export class Sweeper {
     const period = this.#period();
     if (!(await this.#cleanFiles(group, period - SETTLED_MS))) return false;
     if (!(await this.#forgetIds(group, period))) return false;
+    await this.#forgetDepartures(group, period);
     this.#swept.set(group, period);
     return true;
   }
@@ -149,6 +150,17 @@ export class Sweeper {
     return contexts.length < BATCH_CONTEXTS_MAX;
   }
 
+  async #forgetDepartures(group: GroupId, endedBy: number): Promise<void> {
+    const { storage } = this.#options;
+    const rows = rowsOf(storage, group);
+    const listed = { group, table: 'departed', limit: BATCH_CONTEXTS_MAX } as const;
+    for await (const page of listedPages(storage, listed)) {
+      const due = page.filter((context) => hasOutdatedDepartures(rows, context, endedBy));
+      const contexts = due.map((context) => ({ context }));
+      await this.#proposeEach(group, 'forget_departures', contexts);
+    }
+  }
+
   async #eraseInArchive(group: GroupId, erasures: readonly ArchiveErasure[]): Promise<void> {
     if (!(await this.#options.archive.erase(group, erasures)))
       throw new Error('archive_unavailable');
@@ -169,8 +181,8 @@ export class Sweeper {
 
   async #proposeEach(
     group: GroupId,
-    type: 'purge_done' | 'forget',
-    contexts: readonly Purged[],
+    type: 'purge_done' | 'forget' | 'forget_departures',
+    contexts: readonly (Purged | Pick<Purged, 'context'>)[],
   ): Promise<void> {
     await inTurns(contexts, COMMANDS_AT_ONCE, async (purged) => {
       this.#groups.assertLeads(group);

@@ -1,8 +1,17 @@
-/** The rule of a person's export for messages that others have edited. */
+/** The messages of a conversation that a person's export has. */
 
 interface Content {
   readonly seq?: number;
   readonly author?: string;
+}
+
+/** Of a conversation that is hers. `others`: as in its share. */
+export function withoutOthers<T extends Content>(
+  contents: readonly T[],
+  others: readonly number[] = [],
+): T[] {
+  const excluded = new Set<number | undefined>(others);
+  return contents.filter(({ seq }) => !excluded.has(seq));
 }
 
 /**

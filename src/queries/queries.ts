@@ -156,8 +156,15 @@ export type ReadVerb =
 export interface AuthoredAnswer {
   readonly share: Share;
   readonly version: number;
-  /** Only with the share `part`. */
+  /** As in AuthoredPage, if the share is `part` or may be. */
   readonly seqs: SeqRanges;
+  readonly unsure?: SeqRanges;
+  /** Messages that stay may have her words. */
+  readonly hasLeftovers?: boolean;
+  /** She has only spoken first, and the share `whole` is wrong. */
+  readonly hasPosts?: boolean;
+  /** Others' messages in a context that is hers by a `user_id` from before authors. */
+  readonly others?: SeqRanges;
   readonly next: AuthoredCursor | null;
 }
 

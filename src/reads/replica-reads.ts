@@ -1,14 +1,15 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
-import { authoredPage, ownershipOf, shareOf, type AuthoredQuery, currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, incarnationOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { authoredAnswer } from './share.ts';
+import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, incarnationOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { forkMarker } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
 import { openDrafts, renderDrafts } from './open-drafts.ts';
-import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type AuthoredAnswer, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
+import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { linesAnswer } from './recall-need.ts';
 import { pieceAnswer } from './summary-piece.ts';
@@ -218,13 +219,6 @@ function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVer
   if (!isReadable(attachment)) return Buffer.alloc(0);
   const content = rows.get('attachmentPiece', id, pieceKey(sha, piece));
   return content === undefined ? Buffer.alloc(0) : Buffer.from(encodePiece({ bytes: attachment.bytes, content }));
-}
-
-/** Throws ArchiveMiss. */
-function authoredAnswer({ rows, id: context, header, config }: ForkSource, query: AuthoredQuery): AuthoredAnswer {
-  const share = shareOf(rows, { context, config }, query.person);
-  const page = share === 'part' ? authoredPage({ rows, context, lastSeq: header.lastSeq, ownership: ownershipOf(config) }, query) : { seqs: [], next: null };
-  return { share, version: header.version, ...page };
 }
 
 /** The next command of a fork. Throws ArchiveMiss, and ApiError message_not_found. */

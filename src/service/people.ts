@@ -1,8 +1,8 @@
 /** The erasure of a person in one context, and the fence that ends an erasure of many. catalog/tenants.ts finds the contexts. */
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
-import { seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
-import { ERASED_AT_ONCE } from '../contexts/index.ts';
+import { minus, seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
+import { ERASED_AT_ONCE, ROOM_FORMAT } from '../contexts/index.ts';
 import type { AuthoredCursor, Command, Reply, Share } from '../contexts/index.ts';
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
@@ -29,6 +29,19 @@ export interface PersonErasure {
 /** `left`: the context is not hers after all, or a later call must continue. */
 export type PersonErased = 'purged' | 'redacted' | 'left';
 
+/** What an erasure or an export takes of a context. */
+interface PersonsShare {
+  readonly share: Share;
+  readonly version: number;
+  /** With the share `part`. */
+  readonly seqs: SeqRanges;
+  /** The messages that an export leaves out of a whole context. */
+  readonly others: SeqRanges;
+  readonly hasLeftovers: boolean;
+  /** Its settings still have her as its owner. */
+  readonly hasPosts: boolean;
+}
+
 interface PeopleOptions {
   readonly reads: Pick<ContextReads, 'read'>;
   readonly router: Pick<Router, 'propose' | 'hasFormat'>;
@@ -43,45 +56,67 @@ export class People {
     this.#options = options;
   }
 
-  /** What an erasure or an export of the person takes. `seqs`: with the share `part`. Throws ApiError. */
-  async shareOf(id: string, person: string, client: ClientName = NO_CLIENT) {
-    let seqs: SeqRanges = [];
-    let first: { share: Share; version: number } | undefined;
-    for (let from: AuthoredCursor | null = null; ;) {
+  /** Throws ApiError. */
+  async shareOf(id: string, person: string, client: ClientName = NO_CLIENT): Promise<PersonsShare> {
+    const pages: AuthoredAnswer[] = [];
+    let from: AuthoredCursor | null = null;
+    do {
       const verb = { verb: 'authored', query: { person, from } } as const;
       const { body } = await this.#options.reads.read(id, verb, 'linearizable', client);
       const page = JSON.parse(body.toString()) as AuthoredAnswer;
-      first ??= page;
-      seqs = union(seqs, page.seqs);
+      pages.push(page);
       from = page.next;
-      if (from === null) return { share: first.share, version: first.version, seqs };
-    }
+    } while (from !== null);
+
+    const all = (field: 'seqs' | 'unsure' | 'others'): SeqRanges =>
+      pages.reduce((seqs: SeqRanges, page) => union(seqs, page[field] ?? []), []);
+    const hasPosts = this.#hasRoomRules && pages.some((page) => page.hasPosts);
+    const { share: found = 'none', version = 0 } = pages[0] ?? {};
+    const share = hasPosts ? 'part' : found;
+    const hers = this.#hasRoomRules ? minus(all('seqs'), all('unsure')) : all('seqs');
+    const hasLeftovers = pages.some((page) => page.hasLeftovers);
+    const seqs = share === 'part' ? hers : [];
+    return { share, version, seqs, others: all('others'), hasLeftovers, hasPosts };
   }
 
   /** Throws ApiError. */
   async erase(context: string, erasure: PersonErasure): Promise<PersonErased> {
-    const { person, updatedBefore } = erasure;
-    const reply = await this.#options.propose({
-      type: 'purge_owned',
-      context,
-      person,
-      updatedBefore,
-    });
-    const { share } = accepted(context, 'purge_owned', reply);
-    if (share === 'part') return this.#eraseMessages(context, erasure);
-    return share === 'whole' ? 'purged' : 'left';
+    let share = await this.#purgeOwned(context, erasure);
+    if (share !== 'part') return share === 'whole' ? 'purged' : 'left';
+    const read = await this.shareOf(context, erasure.person);
+    const { hasPosts } = read;
+    if (this.#hasRoomRules && (read.share === 'whole' || hasPosts))
+      share = await this.#purgeOwned(context, erasure, { hasPosts });
+    if (share === 'whole') return 'purged';
+    const isPart = share === 'part' && read.share === 'part';
+    return isPart ? this.#eraseMessages(context, erasure, read) : 'left';
+  }
+
+  /** Before that, a context cannot list leftovers, so an erasure takes what is in doubt. */
+  get #hasRoomRules(): boolean {
+    return this.#options.router.hasFormat(ROOM_FORMAT);
+  }
+
+  async #purgeOwned(
+    context: string,
+    { person, updatedBefore }: PersonErasure,
+    read?: Pick<PersonsShare, 'hasPosts'>,
+  ): Promise<Share> {
+    const command = { type: 'purge_owned', context, person, updatedBefore, ...read } as const;
+    return accepted(context, 'purge_owned', await this.#options.propose(command)).share;
   }
 
   /** The newest first: once a question is erased, nothing tells that its answer was hers. */
   async #eraseMessages(
     context: string,
     { person, deadline }: PersonErasure,
+    { version: readVersion, seqs: ranges, hasLeftovers }: PersonsShare,
   ): Promise<PersonErased> {
-    const { version: readVersion, seqs: ranges } = await this.shareOf(context, person);
     const left = seqsOf(ranges);
+    const leftovers = this.#hasRoomRules && { hasLeftovers };
     do {
       const seqs = left.splice(-ERASED_AT_ONCE).reverse();
-      const step = { context, person, seqs, readVersion, isLast: left.length === 0 };
+      const step = { context, person, seqs, readVersion, isLast: left.length === 0, ...leftovers };
       const reply = await this.#options.propose({ type: 'erase_author', ...step });
       if (!reply.ok && reply.code === 'erasures_pending') break;
       if (accepted(context, 'erase_author', reply).isDone) return 'redacted';

@@ -136,6 +136,7 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   erased: { code: 34, isNumeric: false },
   author: { code: 35, isNumeric: false },
   fence: { code: 36, isNumeric: false },
+  departed: { code: 37, isNumeric: false },
   expired: { code: 40, isNumeric: false },
   uncleaned: { code: 41, isNumeric: false },
   reserved: { code: 42, isNumeric: false },

@@ -5,7 +5,7 @@
 import { GROUP_COUNT } from '../base/constants.ts';
 import { FROM_NOW, type Changes, type Followed, type LiveChange } from '../catalog/index.ts';
 import type { LiveGroup, Place } from '../catalog/index.ts';
-import { alternativesOf, tenantOf } from '../contexts/index.ts';
+import { alternativesOf, personAmong, personHash, tenantOf } from '../contexts/index.ts';
 
 /** A change, with its group. */
 export interface TailChange extends LiveChange {
@@ -20,7 +20,10 @@ export class ChangeBatch {
   readonly completeAt: number | null;
   readonly #byTenant: ReadonlyMap<string, readonly TailChange[]>;
   readonly #purgedByTenant: ReadonlyMap<string, readonly TailChange[]>;
-  readonly #byTerm = new Map<string, TailChange[]>();
+  /** Purges that have not noted whose listings they have left. */
+  readonly #unnotedByTenant: ReadonlyMap<string, readonly TailChange[]>;
+  readonly #byTerm: ReadonlyMap<string, readonly TailChange[]>;
+  readonly #byDeparted: ReadonlyMap<number, readonly TailChange[]>;
 
   constructor(groups: readonly LiveGroup[], completeAt: number | null) {
     this.groups = groups;
@@ -29,30 +32,56 @@ export class ChangeBatch {
     const purged = all.filter(({ status }) => status === 'purged');
     this.#byTenant = Map.groupBy(all, ({ context }) => tenantOf(context));
     this.#purgedByTenant = Map.groupBy(purged, ({ context }) => tenantOf(context));
-    for (const change of all) {
-      for (const term of change.terms) {
-        const changes = this.#byTerm.get(term);
-        if (changes === undefined) this.#byTerm.set(term, [change]);
-        else changes.push(change);
-      }
-    }
+    const unnoted = purged.filter(({ departed }) => departed === undefined);
+    this.#unnotedByTenant = Map.groupBy(unnoted, ({ context }) => tenantOf(context));
+    this.#byTerm = indexed(all, ({ terms }) => terms);
+    this.#byDeparted = indexed(all, ({ departed = [] }) => departed);
   }
 
   /** Makes the filter of one reader. It examines only the changes that have the first term. */
   static filterOf({ prefix, terms }: Followed): (batch: ChangeBatch) => TailChange[] {
     const tenant = tenantOf(prefix);
     const [first, ...others] = terms.map(alternativesOf);
+    const person = personAmong(terms);
     const hasOthers = (change: TailChange): boolean =>
       others.every((alternatives) => alternatives.some((term) => change.terms.includes(term)));
     return (batch) => {
       const all = batch.#byTenant.get(tenant);
       if (all === undefined) return [];
       const matching = first?.flatMap((term) => batch.#byTerm.get(term) ?? []).filter(hasOthers);
-      const purged = batch.#purgedByTenant.get(tenant) ?? [];
-      const found = matching === undefined ? all : [...new Set([...matching, ...purged])];
+      const found = matching === undefined ? all : batch.#withGone(matching, { tenant, person });
       return found.filter(({ context }) => context.startsWith(prefix));
     };
   }
+
+  /** Adds the changes by which a context may have left the reader's listing. */
+  #withGone(
+    matching: readonly TailChange[],
+    { tenant, person }: { readonly tenant: string; readonly person: string | null },
+  ): TailChange[] {
+    const found = new Set(matching);
+    if (person === null)
+      return [...new Set([...found, ...(this.#purgedByTenant.get(tenant) ?? [])])];
+    const departed = this.#byDeparted.get(personHash(tenant, person)) ?? [];
+    const gone = new Set([...departed, ...(this.#unnotedByTenant.get(tenant) ?? [])]);
+    const left = [...gone].filter((one) => !found.has(one) && tenantOf(one.context) === tenant);
+    return [...found, ...left.map((change) => ({ ...change, hasLeft: true as const }))];
+  }
+}
+
+function indexed<Key>(
+  changes: readonly TailChange[],
+  keysOf: (change: TailChange) => readonly Key[],
+): Map<Key, TailChange[]> {
+  const byKey = new Map<Key, TailChange[]>();
+  for (const change of changes) {
+    for (const key of keysOf(change)) {
+      const others = byKey.get(key);
+      if (others === undefined) byKey.set(key, [change]);
+      else others.push(change);
+    }
+  }
+  return byKey;
 }
 
 export class ChangeTail {

@@ -3,9 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seqsOf } from '../../src/base/seq-ranges.ts';
 import {
-  alternativesOf,
-  authoredPage,
-  copyCommand,
   decodeMessageRow,
   decodeTerm,
   encodeCommand,
@@ -15,138 +12,28 @@ import {
   labelledFields,
   listDrafts,
   mayHaveHadTerms,
-  ownershipOf,
   filterHashes,
   storedTerms,
   personHash,
   personTerm,
   retainedFields,
-  shareOf,
-  type AuthoredCursor,
-  type Command,
-  type NewMessage,
 } from '../../src/contexts/index.ts';
 import { screen } from '../../src/replication/screen.ts';
 import * as made from '../support/contexts-fixture.ts';
+import { assistant, codeOf, system, textOf, user } from '../support/contexts-fixture.ts';
 import {
-  assistant,
-  codeOf,
-  MemoryRows,
-  system,
-  textOf,
-  user,
-} from '../support/contexts-fixture.ts';
+  anonymous,
+  by,
+  DONE,
+  edit,
+  fresh,
+  json,
+  named,
+  older,
+  openDraft,
+} from './models/people.ts';
+import { repeat, room, START, type Store } from './models/people.ts';
 import { stepOf } from './models/restores.ts';
-
-const START = 1_700_000_000_000;
-const json = (value: object) => new TextEncoder().encode(JSON.stringify(value));
-
-/** Context `c` and its forks. Each write takes a millisecond, and '' is a request that names nobody. */
-class Store extends MemoryRows {
-  now = START;
-
-  send(person: string, command: Command, beganAt = this.now): string {
-    return codeOf(this.run({ ...command, origin: { person, beganAt } }, ++this.now).reply);
-  }
-
-  put(person: string, metadata: object = {}): this {
-    assert.equal(this.send(person, made.put({ metadataText: json(metadata) })), 'ok');
-    return this;
-  }
-
-  say(person: string, ...messages: NewMessage[]): this {
-    const append = made.append(by(person, messages.length === 0 ? [user()] : messages));
-    assert.equal(this.send(person, { ...append, create: {} }), 'ok');
-    return this;
-  }
-
-  fork(person: string, metadata: object | null): this {
-    const source = { rows: this, id: 'c', header: this.head, config: this.configOf('c') };
-    const query = { to: 'f', atSeq: null, version: null, fromSeq: 1, hasOwnership: true };
-    const command = copyCommand(source, { ...query, metadata: metadata && json(metadata) });
-    assert.equal('ok' in command ? command.code : this.send(person, command), 'ok');
-    return this;
-  }
-
-  configOf(context: string) {
-    return this.config(context) ?? assert.fail(`there is no context ${context}`);
-  }
-
-  /** Also checks that the index has exactly those with a share. */
-  shares(context = 'c'): string {
-    const config = this.config(context) ?? null;
-    const shares = ['ada', 'bob', 'cy'].map((person) => {
-      const share = shareOf(this, { context, config }, person);
-      assert.equal(this.isIndexed(person, context), share !== 'none', person);
-      return share;
-    });
-    return shares.join(' ');
-  }
-
-  isIndexed(person: string, context = 'c'): boolean {
-    return alternativesOf(personTerm(person)).some(
-      (term) => decodeTerm(this.get('metadata', term, ''))?.contexts?.includes(context) === true,
-    );
-  }
-
-  seqsOf(person: string, context = 'c'): number[] {
-    const lastSeq = this.header(context)?.lastSeq ?? 0;
-    const source = { rows: this, context, lastSeq, ownership: ownershipOf(this.configOf(context)) };
-    const found: number[] = [];
-    let from: AuthoredCursor | null = null;
-    do {
-      const page = authoredPage(source, { person, from });
-      found.push(...seqsOf(page.seqs));
-      from = page.next;
-    } while (from !== null);
-    return found;
-  }
-
-  eraseAuthor(
-    person: string,
-    read = { seqs: this.seqsOf(person), readVersion: this.head.version },
-  ) {
-    const command = { type: 'erase_author', context: 'c', person, isLast: true, ...read } as const;
-    return this.run(command, ++this.now).reply;
-  }
-
-  fence(person: string, isFinal: boolean): void {
-    this.run({ type: 'fence', context: '', hashes: [personHash('', person)], isFinal }, ++this.now);
-  }
-}
-
-function by(author: string, messages: readonly NewMessage[]): NewMessage[] {
-  return messages.map((message) => (author === '' ? message : { ...message, author }));
-}
-
-function edit(person: string, seq: number): Command {
-  const [message = null] = by(person, [made.message('user', [made.text(`of ${person}`)])]);
-  const fields = { idText: new Uint8Array(), ifVersion: -1, model: '', erase: false };
-  return { type: 'edit', context: 'c', seq, message, ...fields };
-}
-
-function openDraft(draft: string): Command {
-  const limits = { ttlSeconds: 60, bytesMax: 1000, openMax: 8 };
-  return { type: 'draft_open', context: 'c', draft, metadataText: json({}), ...limits };
-}
-
-/** Of an earlier release, whose writes had no origin. */
-function older(metadata: object): Store {
-  const store = new Store();
-  store.run(made.put({ metadataText: json(metadata) }));
-  store.run(made.append([user(), assistant()]));
-  return store;
-}
-
-const fresh = () => new Store();
-const named = (user_id: unknown) => fresh().put('', { user_id });
-const room = () => fresh().put('').say('ada').say('bob');
-const repeat = (store: Store, person: string, lastSeq = store.head.lastSeq) => {
-  store.send(person, { type: 'repeat_history', context: 'c', lastSeq });
-  return store;
-};
-const anonymous = () => fresh().say('', user(), assistant());
-const DONE = { ok: true, type: 'erase_author', isDone: true };
 
 /** The shares of Ada, Bob and Cy. */
 const SHARES: Record<string, [() => Store, string]> = {
@@ -154,7 +41,7 @@ const SHARES: Record<string, [() => Store, string]> = {
   'she creates it by a PUT': [() => fresh().put('ada').say(''), 'whole none none'],
   'she asks first, after a greeting': [
     () => fresh().say('', system(), assistant()).say('ada'),
-    'whole none none',
+    'part none none',
   ],
   'somebody without a name has asked before her': [() => anonymous().say('ada'), 'part none none'],
   'a third person writes': [() => room().say('cy'), 'part part part'],
@@ -185,7 +72,7 @@ const SHARES: Record<string, [() => Store, string]> = {
     'part whole none',
   ],
   'the program gives a room to Cy': [() => room().put('', { user_id: 'cy' }), 'part part whole'],
-  'Bob only sets a title': [() => fresh().say('ada').put('bob', { a: 1 }), 'whole none none'],
+  'Bob only sets a title': [() => fresh().say('ada').put('bob', { a: 1 }), 'part part none'],
   'her request repeats an anonymous one': [() => repeat(anonymous(), 'ada'), 'whole none none'],
   'it repeats only a part': [() => repeat(anonymous(), 'ada', 1), 'none none none'],
   'the repeated one goes on': [() => repeat(anonymous(), 'ada').say(''), 'none none none'],
@@ -213,7 +100,7 @@ const FORKS: Record<string, [() => Store, string]> = {
   'without her user_id': [() => named('ada').say('ada').fork('', {}), 'whole none none'],
   'of an earlier release': [() => older({ user_id: 'ada' }).fork('', {}), 'whole none none'],
   'for Bob': [() => named('ada').say('ada').fork('', { user_id: 'bob' }), 'part whole none'],
-  'of a room': [() => room().fork('cy', null), 'part part part'],
+  'of a room': [() => room().fork('cy', null), 'part part whole'],
   'of a template': [() => anonymous().fork('cy', null), 'none none whole'],
   'for Cy, after her account was merged': [
     () => named('ada').say('ada').put('', { user_id: 'bob' }).fork('', { user_id: 'cy' }),
@@ -266,13 +153,13 @@ test('an answer is hers also on the next page', () => {
   assert.deepEqual(store.say('ada').say('', assistant()).seqsOf('ada'), [1, 256, 257]);
 });
 
-test('an edited message is of each person who has written its content', () => {
+test("an edited message stays its author's", () => {
   const store = room();
   store.send('cy', edit('cy', 1));
   store.send('', edit('', 2));
   const authors = [1, 2].map((seq) => decodeMessageRow(store.get('message', 'c', seq))?.author);
-  assert.deepEqual(authors, ['cy', 'bob']);
-  assert.deepEqual([store.seqsOf('ada'), store.seqsOf('cy')], [[1], [1]]);
+  assert.deepEqual(authors, ['ada', 'bob']);
+  assert.deepEqual([store.seqsOf('ada'), store.seqsOf('cy')], [[1], []]);
 });
 
 test('messages that a rewind appends again keep their authors', () => {

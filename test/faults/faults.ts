@@ -345,11 +345,25 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     test: 'after an erasure, repeated and refused writes get their answers without an entry',
   },
   'first-speaker-keeps-room': {
-    source: 'src/contexts/commands/people.ts',
-    from: "others.length > 0 && ownership.basis !== 'named'",
+    source: 'src/contexts/commands/people/owner.ts',
+    from: 'peopleOf(change, ownership).some((person) => person !== owner)',
     to: 'false',
     file: 'test/contexts/people.test.ts',
     test: 'a second speaker makes a context shared',
+  },
+  'only-speaker-owns-channel': {
+    source: 'src/contexts/commands/people/owner.ts',
+    from: 'return !addsPost(change);',
+    to: 'return true;',
+    file: 'test/contexts/rooms.test.ts',
+    test: "a backend's channel is not its only speaker's",
+  },
+  'leftovers-unnamed': {
+    source: 'src/contexts/records/people/leftovers.ts',
+    from: 'return mayHaveWords && (isOpener || hasSetMetadata);',
+    to: 'return false;',
+    file: 'test/contexts/rooms.test.ts',
+    test: 'an erasure names the room whose title may be hers',
   },
   'ignore-fence': {
     source: 'src/contexts/commands/apply.ts',

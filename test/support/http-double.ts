@@ -230,7 +230,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const nothing = async () => ({ lost: [], surplus: { contexts: 0, messages: 0, compactions: 0, calls: 0, images: 0 }, next: null });
   const recovery = { status: async () => ({ state: 'none' as const, message: '', nodes: [] }), losses: nothing, surplus: nothing, adopt: async () => undefined, detach: nothing };
   const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
-  const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false }) };
+  const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false, leftovers: [] }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const noAccounts = async () => ({ accounts: [], hasMore: false });
   const bookmark = { places: [], nextGroup: 0, completeAt: 0 };

@@ -111,8 +111,9 @@ function printFrames(batch: ChangeBatch): void {
 
 function printLines(batch: ChangeBatch): void {
   if (batch.reset) note('the cursor is too old or of another cluster, so all conversations follow');
-  for (const { id, status, version } of batch.changes) {
-    const word = STATUS_WORDS[status].padEnd(STATUS_WORDS.active.length);
+  for (const { id, status, version, left } of batch.changes) {
+    const said = left && status !== 'purged' ? 'left' : STATUS_WORDS[status];
+    const word = said.padEnd(STATUS_WORDS.active.length);
     print(`${word}  ${style('bold', oneLine(id))}  ${style('dim', `version ${version}`)}`);
   }
 }

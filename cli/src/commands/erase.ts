@@ -4,7 +4,7 @@ import { coversPattern } from '../../../src/base/rights.ts';
 import { parseDuration } from '../../../src/base/time.ts';
 import { assertRights, coversAll, forbidden } from '../access.ts';
 import { authorize, isJson, tenantOf, transportOf, type Session } from '../connection.ts';
-import { announce, firstIds, printAsJson, printText } from '../erase-report.ts';
+import { announce, firstIds, leftoversAdvice, printAsJson, printText } from '../erase-report.ts';
 import type { Found, Matches, Outcome } from '../erase-report.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -17,6 +17,7 @@ import { assertConfirmed } from './rm.ts';
 
 const HELP = `
 A user's own conversations go whole. Shared ones lose her messages and the answers to them.
+The command names those in which a title or another's message may still have her words.
 Deleted conversations are erased too. Only a restore from a backup can use their ids again.
 Run it again after an interruption: it continues.
 
@@ -108,6 +109,8 @@ async function run(command: Command, options: Options): Promise<void> {
   for (const place of places) {
     outcomes.push(await eraseIn(command, place, { filters, warnings }));
   }
+  const advice = leftoversAdvice(outcomes, subject);
+  if (advice !== null) warnings.add(advice);
   if (outcomes.every(({ purged, redacted, hasWaited }) => purged + redacted === 0 && !hasWaited)) {
     const hasFields = metadata !== undefined;
     for (const hint of hintsForNoMatch({ hasFields, which })) note(hint);
@@ -146,14 +149,15 @@ async function eraseIn(
   { filters, warnings }: { filters: EraseFilters; warnings: Set<string> },
 ): Promise<Outcome> {
   const { user, metadata = {}, idle } = filters;
-  const { tenant, matches: listed } = place;
+  const { tenant, matches: announced } = place;
   const transport = await transportOf(command, tenantOf(command) ?? tenant ?? undefined);
   const fields = Object.entries(metadata).map(([key, value]) => [`metadata.${key}`, value]);
   const query = { ...Object.fromEntries(fields), user, updated_before: idle, purge: true };
-  const ids = listed && [...listed.whole, ...listed.part];
+  const ids = announced && [...announced.whole, ...announced.part];
   let purged = 0;
   let redacted = 0;
   let hasWaited = false;
+  let isWarned = false;
   for (const prefix of place.prefixes) {
     const call = { path: '/contexts', query: { ...query, prefix: prefix || undefined } };
     const expected = ids?.filter((id) => id.startsWith(prefix)).length ?? null;
@@ -162,26 +166,40 @@ async function eraseIn(
     redacted += erased.redacted;
     hasWaited ||= erased.hasWaited;
     if (erased.warning !== null) warnings.add(erased.warning);
+    isWarned ||= erased.warning !== null;
   }
+  const leftovers = isWarned && announced !== null ? await leftoversIn(place, filters) : [];
+  const listed = announced && withRooms(announced, leftovers);
   if (listed === null || purged + redacted >= (ids?.length ?? 0)) {
-    return { tenant, matches: listed, purged, redacted, hasWaited };
+    return { tenant, matches: listed, purged, redacted, leftovers, hasWaited };
   }
   const matches = idle === undefined ? listed : await withoutSpared(place.session, listed, filters);
   // A lost answer takes its numbers with it.
   purged = Math.max(purged, matches.whole.length);
   redacted = Math.max(redacted, matches.part.length);
-  return { tenant, matches, purged, redacted, hasWaited };
+  return { tenant, matches, purged, redacted, leftovers, hasWaited };
+}
+
+function leftoversIn({ session }: Place, { user, prefix }: EraseFilters): Promise<string[]> {
+  return listIds(session, { leftovers_of: user, prefix });
+}
+
+/** A listing takes an old conversation for its first speaker's, until the erasure has read it. */
+function withRooms(matches: Matches, leftovers: readonly string[]): Matches {
+  const whole = new Set(matches.whole);
+  const rooms = leftovers.filter((id) => whole.delete(id));
+  return { ...matches, whole: [...whole], part: [...matches.part, ...rooms] };
 }
 
 /** A write may have saved some of the conversations that were idle. */
 async function withoutSpared(
   session: Session,
-  { whole, part }: Matches,
+  matches: Matches,
   { user, prefix }: EraseFilters,
 ): Promise<Matches> {
   const kept = new Set(await listIds(session, { user, prefix }));
   const isErased = (id: string): boolean => !kept.has(id);
-  return { whole: whole.filter(isErased), part: part.filter(isErased) };
+  return { ...matches, whole: matches.whole.filter(isErased), part: matches.part.filter(isErased) };
 }
 
 /** The prefixes of the key that the erasure covers. A node takes one in a call. */
@@ -199,13 +217,16 @@ async function matchesOf(
   { idle, ...query }: EraseFilters,
 ): Promise<Matches | null> {
   if (!session.access.rights.includes('read')) return null;
-  const matches = { whole: [] as string[], part: [] as string[] };
+  const matches = { whole: [] as string[], part: [] as string[], withOthers: [] as string[] };
   const order = idle === undefined ? {} : ({ order: 'updated_at', direction: 'asc' } as const);
   for await (const entry of eachContext(session, { ...query, ...order })) {
     const { id, updated_at, share = 'whole' } = entry;
-    if (idle === undefined || Date.parse(updated_at) < Date.parse(idle)) matches[share].push(id);
+    const isSpared = idle !== undefined && Date.parse(updated_at) >= Date.parse(idle);
     // Ids are sorted within each prefix, not across prefixes.
-    else if (coversAll(session.access)) break;
+    if (isSpared && coversAll(session.access)) break;
+    if (isSpared) continue;
+    matches[share].push(id);
+    if (entry.has_others) matches.withOthers.push(id);
   }
   return matches;
 }

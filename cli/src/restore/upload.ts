@@ -1,7 +1,8 @@
 /** Sends the rows of one saved conversation to POST /v1/cluster/restore, a step at a time. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FastpacaError, type Client, type ErrorCode } from '../../../sdk/src/index.ts';
-import { RESTORE_ROWS_MAX, RESTORED_TABLES, type StoredRow } from '../../../src/contexts/index.ts';
+import { decodeTracedAuthor, RESTORE_ROWS_MAX } from '../../../src/contexts/index.ts';
+import { RESTORED_TABLES, type StoredRow } from '../../../src/contexts/index.ts';
 import type { SavedContext } from './saved-contexts.ts';
 
 /** A larger row is a step of its own. */
@@ -47,6 +48,7 @@ export class Upload {
   async add({ table, key, value }: StoredRow): Promise<void> {
     if (table === 'purging') this.#erasures = base64Of(value);
     if (this.#result !== null || RESTORED_TABLES[table] === undefined) return;
+    if (table === 'author' && decodeTracedAuthor(value) === null) return;
     const row = { table, key: String(key), value: base64Of(value) };
     const bytes = ROW_BYTES + row.key.length + row.value.length;
     if (this.#rows.length === RESTORE_ROWS_MAX || this.bytes + bytes > STEP_BYTES) {

@@ -509,6 +509,8 @@ export interface components {
                 status?: "active" | "tombstoned";
                 /** Only contexts that this person owns or has written in. Each then has the field share. */
                 user?: string;
+                /** Only contexts in which an erasure of this person may have left some of her words. */
+                leftovers_of?: string;
                 /** Every order works with any number of contexts, in both directions. */
                 order?: "id" | "created_at" | "updated_at" | "last_message_at";
                 /** Absent: asc by id, desc by time. */
@@ -899,6 +901,8 @@ export interface components {
                     /** 0 for a purged context. */
                     last_seq: number;
                     status: "active" | "tombstoned" | "purged";
+                    /** With user: her listing no longer has the context. */
+                    left?: true;
                 }[];
                 /** Continues after this page, at any node. */
                 cursor: string;
@@ -939,6 +943,8 @@ export interface components {
                 share: "whole" | "part" | "none";
                 /** With part: her messages and the answers to them, removed ones too. */
                 seqs: number[];
+                /** Present if a listing says has_others: the messages that her export leaves out. */
+                others?: number[];
             };
         };
         CutConfig: {

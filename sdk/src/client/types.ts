@@ -60,6 +60,8 @@ export interface ContextInfo extends Schema<'Context'> {}
 export interface ContextEntry extends ContextInfo {
   /** With `user`: how much of it an erasure of that person takes. */
   readonly share?: 'whole' | 'part';
+  /** With the share `whole`: it is older than authors, and other people have written since. */
+  readonly has_others?: true;
   /** With `include: 'last_message'`. */
   readonly last_message?: Message | null;
   /** With `include: 'preview'`: the first question and the newest message, cut short, and the model calls if there are any. */

@@ -8,6 +8,7 @@ import type { OwnPrices } from '../../config/prices-file.ts';
 import {
   APP_FIELD,
   asCounted,
+  billedIn,
   isMeasured,
   labelledFields,
   type Labels,
@@ -15,10 +16,12 @@ import {
   renderResult,
   ledgerName,
   metadataTerm,
+  ownershipOf,
   plainId,
   resultOf,
   storedId,
   tenantOf,
+  USER_FIELD,
   type Usage,
 } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
@@ -360,10 +363,16 @@ function keyReader(
     const { context } = share;
     if (by === 'context') return plainId(context);
     if (context !== last.context) {
-      last = { context, key: labelledFields(labelsOf(context)).get(field) ?? null };
+      last = { context, key: fieldOf(labelsOf(context), field) };
     }
     return last.key;
   };
+}
+
+/** The user is the one who pays, whatever the metadata says. */
+function fieldOf(labels: Labels | null, field: string): string | null {
+  if (field !== USER_FIELD) return labelledFields(labels).get(field) ?? null;
+  return (labels && billedIn(ownershipOf(labels))) || null;
 }
 
 export function renderSum(sum: Sum): object {

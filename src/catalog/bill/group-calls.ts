@@ -13,11 +13,15 @@ import { SHARED, slices } from '../../base/time-slices.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
 import {
   billedCalls,
+  billedIn,
   decodeConfig,
   labelledFields,
+  ownershipOf,
+  personTerm,
   plainId,
   storedId,
   tenantOf,
+  userIdIn,
 } from '../../contexts/index.ts';
 import type { BilledCalls, ContextConfig, ModelCall } from '../../contexts/index.ts';
 import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts';
@@ -230,15 +234,23 @@ export class GroupCalls {
 
   async #ofMatching(group: number, filter: CallFilter): Promise<Share[]> {
     const found: Share[] = [];
-    for await (const page of contextsOf(this.#rows, group, filter)) {
+    const user = filter.terms.map(userIdIn).find(Boolean);
+    const terms = filter.terms.map(withPerson);
+    for await (const page of contextsOf(this.#rows, group, { ...filter, terms })) {
       for (const { context } of page) {
         if (slices.isOver) await slices.next(SHARED.costs);
         const place = { group, context };
+        if (user && this.#payerOf(place) !== user) continue;
         const runs = await this.#within(place, await this.#runsOf(place), filter);
         if (runs.length > 0) found.push({ context, runs });
       }
     }
     return found;
+  }
+
+  #payerOf({ group, context }: Place): string {
+    const config = this.configOf(group, context);
+    return config === null ? '' : billedIn(ownershipOf(config));
   }
 
   /** Needs no update of the index. */
@@ -261,6 +273,12 @@ export class GroupCalls {
     if (!hasCalls(context)) return [];
     return (await readRuns(billedCalls(context.rows, context.id), range, this.#pricing)).runs;
   }
+}
+
+/** The contexts that a user pays for are among those that she owns or has written in. */
+function withPerson(term: string): string {
+  const user = userIdIn(term);
+  return user ? storedId(tenantOf(term), personTerm(user)) : term;
 }
 
 function isOneDay({ since, until }: TimeRange): boolean {

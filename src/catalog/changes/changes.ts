@@ -198,8 +198,9 @@ export class Changes {
 }
 
 /** A change as clients get it. */
-export function renderChange({ context, version, lastSeq, status }: Change): object {
-  return { id: plainId(context), version, last_seq: lastSeq, status };
+export function renderChange({ context, version, lastSeq, status, hasLeft }: Change): object {
+  const left = hasLeft && { left: true };
+  return { id: plainId(context), version, last_seq: lastSeq, status, ...left };
 }
 
 function placesIn(places: readonly Place[], groups: readonly number[]): GroupPlace[] {

@@ -6,7 +6,12 @@ import { inTurns } from '../../base/in-turns.ts';
 import { SHARED, slices } from '../../base/time-slices.ts';
 import {
   authorTerm,
+  departedHashes,
   isVisible,
+  personAmong,
+  personHash,
+  personInKey,
+  readAuthor,
   storedId,
   storedTerms,
   tenantOf,
@@ -34,6 +39,8 @@ export interface Change {
   readonly version: number;
   readonly lastSeq: number;
   readonly status: ContextStatus | 'purged';
+  /** The listing of the reader's `user` no longer has it. */
+  readonly hasLeft?: true;
 }
 
 export interface GroupPlace {
@@ -53,6 +60,8 @@ export interface LiveChange extends Change {
   readonly index: number;
   /** The terms under which the index of metadata has the context. */
   readonly terms: readonly string[];
+  /** Hashes of the people whose listings it has left. Absent after a purge that has not noted them. */
+  readonly departed?: readonly number[];
 }
 
 /** All changes of a group after the index `from`, up to `to`. */
@@ -91,6 +100,15 @@ type PageQuery = Followed & { readonly limit: number };
 interface Tally {
   found: number;
   examined: number;
+}
+
+/** A reader's view of one context. */
+interface Reader {
+  /** The index has the context under all its terms. */
+  readonly matches: boolean;
+  readonly mayBePurged: boolean;
+  /** Its filter `user`. */
+  readonly person: string | null;
 }
 
 type Candidate = Changed & { readonly mayBePurged: boolean };
@@ -132,9 +150,8 @@ export class ReplicaChanges {
       const changes: LiveChange[] = [];
       try {
         for (const { context, index } of recent.after(group, from)) {
-          const terms = await this.#termsOf(group, context);
-          const change = this.#changeOf(group, context);
-          if (change !== null) changes.push({ ...change, index, terms });
+          const change = await this.#liveChangeOf(group, context);
+          if (change !== null) changes.push({ ...change, index });
         }
         groups.push({ group, from, to, changes });
       } catch (error) {
@@ -195,14 +212,41 @@ export class ReplicaChanges {
     if (place.listed !== undefined) yield* this.#listing(range, followed);
     if (range.recent?.length === 0) return;
     const match = GroupTerms.read(this.#parts.rows, group, terms);
+    const person = personAmong(terms);
     for await (const { context, index: at, mayBePurged } of candidates(range, index, prefix)) {
       if (tenantOf(context) !== tenantOf(prefix)) continue;
       const matches = terms.length === 0 || match?.has(context) === true;
-      const isWanted = context.startsWith(prefix) && (matches || mayBePurged);
-      const change = isWanted ? this.#changeOf(group, context) : null;
-      const isReported = matches || change?.status === 'purged';
-      yield { change: isReported ? change : null, place: { index: at } };
+      const reader = { matches, mayBePurged, person };
+      const change = context.startsWith(prefix) ? this.#reportOf(group, context, reader) : null;
+      yield { change, place: { index: at } };
     }
+  }
+
+  /** A purged context has no metadata, so only the filter `user` can hide it. */
+  #reportOf(group: number, context: string, reader: Reader): Change | null {
+    const { matches, mayBePurged, person } = reader;
+    const hasDeparted = person !== null && !matches && this.#hasDeparted(group, context, person);
+    if (!matches && !mayBePurged && !hasDeparted) return null;
+    const change = this.#changeOf(group, context);
+    if (change === null) return null;
+    const isPurged = change.status === 'purged';
+    if (person === null) return matches || isPurged ? change : null;
+    if (matches && !isPurged) return change;
+    const wasHers =
+      matches || hasDeparted || (isPurged && this.#mayHaveHad(group, context, person));
+    return wasHers ? { ...change, hasLeft: true } : null;
+  }
+
+  #hasDeparted(group: number, context: string, person: string): boolean {
+    const hashes = departedHashes(rowsOf(this.#parts.rows, group), context);
+    return hashes.includes(personHash(tenantOf(context), person));
+  }
+
+  /** Of a purged context. Its authors depart when their rows are deleted. */
+  #mayHaveHad(group: number, context: string, person: string): boolean {
+    const { rows } = this.#parts;
+    if (headerOf(rows, group, context)?.notesDepartures !== true) return true;
+    return readAuthor(rowsOf(rows, group), context, person) !== null;
   }
 
   async *#listing({ group, place }: Range, followed: Followed): AsyncGenerator<Step> {
@@ -225,16 +269,32 @@ export class ReplicaChanges {
     return { context, version, lastSeq: 0, status: 'purged' };
   }
 
-  async #termsOf(group: number, context: string): Promise<string[]> {
-    const { rows } = this.#parts;
-    const config = rowsOf(rows, group).config(context) ?? null;
-    const terms = [...storedTerms(tenantOf(context), config)];
-    if (config?.ownership?.hasAuthors !== true) return terms;
-    const authors = { group, table: 'author', context, after: null } as const;
-    for await (const keys of keyPages(rows, { ...authors, limit: AUTHORS_AT_ONCE })) {
-      terms.push(...keys.map((key) => authorTerm(context, String(key))));
+  async #liveChangeOf(group: number, context: string): Promise<Omit<LiveChange, 'index'> | null> {
+    const rows = rowsOf(this.#parts.rows, group);
+    const tenant = tenantOf(context);
+    const config = rows.config(context);
+    const hasAuthors = config === undefined || config.ownership?.hasAuthors === true;
+    // First, because an author whose row goes meanwhile has departed by then.
+    const authors = hasAuthors ? await this.#authorKeys(group, context) : [];
+    const change = this.#changeOf(group, context);
+    if (change === null) return null;
+    const departed = departedHashes(rows, context);
+    if (change.status !== 'purged') {
+      const own = storedTerms(tenant, rows.config(context) ?? null);
+      const terms = [...own, ...authors.map((key) => authorTerm(context, key))];
+      return { ...change, terms, departed };
     }
-    return terms;
+    if (rows.header(context)?.notesDepartures !== true) return { ...change, terms: [] };
+    const departing = authors.map((key) => personHash(tenant, personInKey(key)));
+    return { ...change, terms: [], departed: [...departed, ...departing] };
+  }
+
+  async #authorKeys(group: number, context: string): Promise<string[]> {
+    const authors = { group, table: 'author', context, after: null } as const;
+    const found: string[] = [];
+    for await (const keys of keyPages(this.#parts.rows, { ...authors, limit: AUTHORS_AT_ONCE }))
+      found.push(...keys.map(String));
+    return found;
   }
 }
 

@@ -16,7 +16,7 @@ import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
 import { eraseReplacements } from './erase-replacements.ts';
 import { editAt } from '../records/window-history.ts';
 import { isOfModel } from '../window/floor.ts';
-import { withAuthorsOfRewound } from './original-authors.ts';
+import { withAuthorsOfRewound } from './people/original-authors.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { findLargeTexts } from '../records/large-texts.ts';

@@ -18,11 +18,13 @@ import { isCold } from '../records/archive/cold.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { CALL_FORMAT, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, ROOM_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
-import { eraseAuthor, purgeOwned } from './erase-person.ts';
-import { withPeople } from './people.ts';
+import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
+import { withPeople } from './people/note-people.ts';
+import { withDepartures } from './people/note-departures.ts';
+import { departuresWrite } from '../records/people/departures.ts';
 import { isFenced, setFence } from '../records/people/fences.ts';
 import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
@@ -52,12 +54,13 @@ const CONTEXT_UNITS_MAX = 256;
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   if (isArchiveCommand(command)) return applyArchiving(stored, validStamp(stampMs), command);
   if (command.type === 'fence') return setFence(stored, validStamp(stampMs), command);
+  if (command.type === 'forget_departures') return { ...RETENTION_DONE, writes: [departuresWrite(stored, { context: command.context, stampMs: validStamp(stampMs) }, [])] };
   if (isFenced(stored, command, { round: 2 })) return refuse('write_fenced');
-  const outcome = applyToContext(stored, stampMs, command, format);
-  return withPeople(stored, { command, outcome, stampMs: validStamp(stampMs) });
+  const applied = { command, outcome: applyToContext(stored, stampMs, command, format), stampMs: validStamp(stampMs), format };
+  return withDepartures(stored, { ...applied, outcome: withPeople(stored, applied) });
 }
 
-function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command, ArchiveCommand | { type: 'fence' }>, format: number): Outcome {
+function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command, ArchiveCommand | { type: 'fence' | 'forget_departures' }>, format: number): Outcome {
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   if (isCoolingCommand(command)) return applyCooling(stored, validStamp(stampMs), command);
@@ -77,7 +80,7 @@ function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command,
   return endingCopy(outcome, context, { before, stampMs: validStamp(stampMs) });
 }
 
-function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' }>, format: number): Outcome {
+function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' | 'forget_departures' }>, format: number): Outcome {
   const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, { format: CALL_FORMAT, commandFormat: format }) });
   if (command.type === 'call_begin') return beginCall(begin(), command, format);
@@ -184,7 +187,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
     case 'purge_owned':
       return purgeOwned(rows, command, { header, stampMs, format });
     case 'repeat_history':
-      // people.ts follows only a command that writes.
+      // note-people.ts follows only a command that writes.
       return { ...answer({ ok: true, type: 'repeat_history' }), header: isVisible(header) && header.lastSeq === command.lastSeq ? header : null };
     case 'purge_defer':
       return deferCleaning(rows, context);
@@ -198,7 +201,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (header.status === 'copying') return refuse(command.type === 'put' || command.type === 'append' ? 'context_exists' : 'context_not_found');
   const config = rows.config(context);
   if (isPurged || config === undefined) return refuse('context_purged');
-  const target: Target = { rows, context, header, config, stampMs, format };
+  const target: Target = { rows, context, header, config, stampMs, format, keepsAuthors: commandFormat >= ROOM_FORMAT };
   // A repeated append to a tombstoned context still gets its first answer, and a second tombstone is none.
   if (command.type === 'append') return append(target, command);
   if (command.type === 'draft_finish') return finishDraft(target, command);

@@ -27,7 +27,7 @@ import { ledgerWrites } from '../records/calls/ledger.ts';
 import { CostRows, resultOf, withResult } from '../records/calls/model-calls.ts';
 import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
-import { withAuthorsOfCopies } from './original-authors.ts';
+import { withAuthorsOfCopies } from './people/original-authors.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
 import { draftsWrite, draftWrite, newDraft, refuseEnded } from './drafts.ts';
 import type { StepCommand, Transaction } from './transaction.ts';

@@ -76,7 +76,8 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const before = messageOf(row);
   const isMetadata = target.format >= LIFE_FORMAT && hasSameContent(before, given);
   const idText = given.idText.length === 0 ? before.idText : given.idText;
-  const message = { ...(isMetadata ? before : { ...given, author: given.author ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText };
+  const editor = target.keepsAuthors === true ? undefined : given.author;
+  const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText };
   const version = header.version + 1;
   const calls = new CallTracker(rows, target, new Removals(rows, context));
   // A result must not be in the window without its call.

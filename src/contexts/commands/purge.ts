@@ -7,7 +7,7 @@
 import { textOf } from '../../base/codec.ts';
 import { asObject, parseOr } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, POSITION_FORMAT, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, POSITION_FORMAT, ROOM_FORMAT, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
 import { erasedWrite } from '../records/erasures.ts';
@@ -101,6 +101,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
   const isAwaited = reply.type === 'purge' || before.erasing || before.status === 'copying';
   const stage = isAwaited || format < FACTS_FORMAT ? 'purging' : 'expired';
   const family = format >= POSITION_FORMAT && rootIn(labels);
+  const departures = format >= ROOM_FORMAT && { notesDepartures: true };
   return {
     reply: reply.type === 'purge' ? { ...reply, ...family } : reply,
     events: [{ type: 'purged', context, version }],
@@ -112,7 +113,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       ...indexWrites(rows, context, labels, null),
       ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
     ],
-    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...family, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...family, ...departures, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,
   };
 }

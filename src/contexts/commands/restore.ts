@@ -19,6 +19,7 @@ import {
   LIFE_FORMAT,
   newHeader,
   POSITION_FORMAT,
+  ROOM_FORMAT,
   STAMP_MAX,
   validConfig,
 } from '../records/context-record.ts';
@@ -37,6 +38,8 @@ import { decodeErasures } from '../records/erasures.ts';
 import { expiresAt, indexedConfig, purge, type Proposal } from './purge.ts';
 import { hasten, unlist } from './retention.ts';
 import { withUsedVersions } from './skip-versions.ts';
+import { decodeTracedAuthor } from '../records/people/authors.ts';
+import { predatesRooms } from '../records/people/ownership.ts';
 
 export const RESTORE_ROWS_MAX = 1000;
 /** Bounds of one table's ranges. Only the trimmed messages of a backup come out of order. */
@@ -70,6 +73,7 @@ export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
   copies: { keys: 'string' },
   attachment: { keys: 'string' },
   attachmentPiece: { keys: 'string' },
+  author: { keys: 'string', decode: decodeTracedAuthor },
 };
 
 type Step = CommandOf<'restore'>;
@@ -92,7 +96,7 @@ export function restore(
     before?.restoring ?? { source, message: [], cut: [], cost: [] },
     step.rows,
   );
-  if (restoring === null) return refuse('invalid_command');
+  if (restoring === null || !knowsTables(format, step)) return refuse('invalid_command');
   const writes = step.rows.map((row): Write => ({ ...row, context }));
   if (before?.hasOwnId === true) writes.push(...unlist(rows, 'reserved', context));
   const version = format >= LIFE_FORMAT ? (before?.version ?? 0) : 0;
@@ -104,12 +108,22 @@ export function restore(
     writes.push({ table: 'config', context, key: '', value: encodeConfig(config) });
     writes.push(...indexWrites(rows, context, null, config));
   }
-  const forkedFrom = before === undefined ? NO_SOURCE : before.forkedFrom;
   return {
     ...progress('copying'),
     writes: [...writes, listing('expiring', context, true)],
-    header: { ...newHeader(stampMs), status: 'copying', version, forkedFrom, restoring },
+    header: { ...copyingHeader(before, stampMs), version, restoring },
   };
+}
+
+function knowsTables(format: number, { rows }: Step): boolean {
+  return format >= ROOM_FORMAT || rows.every(({ table }) => table !== 'author');
+}
+
+/** The feed reports it as purged until it is complete. */
+function copyingHeader(before: ContextHeader | undefined, stampMs: number): ContextHeader {
+  const forkedFrom = before === undefined ? NO_SOURCE : before.forkedFrom;
+  const departures = before?.notesDepartures === true && { notesDepartures: true };
+  return { ...newHeader(stampMs), ...departures, status: 'copying', forkedFrom };
 }
 
 /** The answer to a step that continues no restore; null if it may begin one. */
@@ -201,9 +215,10 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   return { ...progress('restored'), events, writes, header, config };
 }
 
-/** Replicas of 0.2.0 cannot decode an ownership, and refuse it. */
+/** Replicas of earlier releases refuse an ownership that they cannot decode. */
 function isKnownIn(format: number, { ownership }: ContextConfig): boolean {
-  return ownership === undefined || format >= POSITION_FORMAT;
+  if (ownership === undefined) return true;
+  return format >= (predatesRooms(ownership) ? POSITION_FORMAT : ROOM_FORMAT);
 }
 
 function validHeader(header: ContextHeader, format: number): boolean {

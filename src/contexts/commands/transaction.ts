@@ -25,7 +25,8 @@ export type StepCommand = Exclude<
         | 'mark_lost'
         | 'salvage'
         | 'erase_author'
-        | 'fence';
+        | 'fence'
+        | 'forget_departures';
     }
   | CoolingCommand
   | ArchiveCommand

@@ -289,14 +289,16 @@ const COMMANDS = {
   mark_lost: record({ image: UINT, lost: LOST_PART }),
   /** Deletes and writes rows of a context whose `cold` has the first three fields. `attempt`: random. `header`: with the last step. */
   salvage: record({ image: UINT, digest: STRING, pagesBack: UINT, attempt: STRING, gone: list(IMAGE_KEY), rows: IMAGE_ROWS, header: nullable(BYTES) }),
-  /** Purges the context if it is this person's, and was not updated at or after `updatedBefore`. These four need POSITION_FORMAT (erase-person.ts). */
-  purge_owned: record({ person: STRING, updatedBefore: nullable(UINT) }),
-  /** Erases some of her messages. `isLast`: she has no others up to `readVersion`. */
-  erase_author: record({ person: STRING, seqs: list(UINT), readVersion: UINT, isLast: BOOL }),
+  /** Purges the context if it is this person's, and was not updated at or after `updatedBefore`. These four need POSITION_FORMAT (erase-person.ts). `hasPosts`: as its messages show; needs ROOM_FORMAT. */
+  purge_owned: withOptional(record({ person: STRING, updatedBefore: nullable(UINT) }), 'hasPosts', BOOL),
+  /** Erases some of her messages. `isLast`: she has no others up to `readVersion`. `hasLeftovers`: messages that stay may have her words; needs ROOM_FORMAT. */
+  erase_author: withOptional(record({ person: STRING, seqs: list(UINT), readVersion: UINT, isLast: BOOL }), 'hasLeftovers', BOOL),
   /** See people/fences.ts. It is about a whole group, and has the context ''. */
   fence: record({ hashes: list(UINT), isFinal: BOOL }),
   /** A request of the origin's person had all messages up to `lastSeq` as its history. */
   repeat_history: record({ lastSeq: UINT }),
+  /** Drops the departures that no cursor of the feed needs any more. Needs ROOM_FORMAT. */
+  forget_departures: record({}),
 } as const;
 
 /** The request behind a client's command. Only a cluster in POSITION_FORMAT gets it, whatever the command's own format. */

@@ -24,7 +24,7 @@ export const CALL_FORMAT = 7;
 export const FACTS_FORMAT = 8;
 /** Positions in the archive (archive-journal.ts), lost and salvaged contexts, authors and owners (people/), the index of the last change, and the delete of a cold context without its image. */
 export const POSITION_FORMAT = 9;
-/** No refill after a change of settings that leaves no room (window/refill.ts). */
+/** The owners of shared contexts (commands/people/owner.ts), leftovers and departures, and no refill after a change of settings that leaves no room (window/refill.ts). */
 export const ROOM_FORMAT = 10;
 
 const FIELDS = {
@@ -204,7 +204,7 @@ export interface LostPart extends ValueOf<typeof LOST_PART> {}
 /** `clearedSeq`: a `clear` has since erased the messages up to here, so nobody misses them. */
 const LOST = record({ ...LOST_FIELDS, clearedSeq: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly taskOrderSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string; readonly changeIndex?: number }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly taskOrderSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string; readonly changeIndex?: number; readonly notesDepartures?: boolean }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
@@ -230,8 +230,10 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withRoot = withOptional(withLosses, 'root', STRING, 21);
   // The Raft index of the last change (commands/change-index.ts). Needs POSITION_FORMAT.
   const withChange = withOptional(withRoot, 'changeIndex', UINT, 22);
+  // Of a purged context: people/departures.ts has, or gets, all who had a share. Needs ROOM_FORMAT.
+  const withDepartures = withOptional(withChange, 'notesDepartures', BOOL, 23);
   // `warmedAt`: when `cold` was removed last. Both need FACTS_FORMAT.
-  return withOptional(withOptional(withChange, 'warmedAt', UINT, 10), 'cold', COLD, 11);
+  return withOptional(withOptional(withDepartures, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 
 const BASE_CALL_MARKS = record({

@@ -41,10 +41,21 @@ export {
 } from './past-messages.ts';
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
-export { shareOf, type Share } from './people/authors.ts';
+export {
+  decodeTracedAuthor,
+  personInKey,
+  readAuthor,
+  shareOf,
+  tracesOf,
+} from './people/authors.ts';
+export type { Share } from './people/authors.ts';
+export { departedHashes, hasOutdatedDepartures } from './people/departures.ts';
+export { leftoversTerm } from './people/leftovers.ts';
 export { filterHashes, isFenced, newestFence, personHash } from './people/fences.ts';
 export {
   APP_FIELD,
+  billedIn,
+  isJoinedByOthers,
   isShared,
   ownershipOf,
   retainedFields,

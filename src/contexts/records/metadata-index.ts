@@ -59,6 +59,12 @@ export function personAmong(terms: readonly string[]): string | null {
   return terms.map(personIn).find((person) => person !== null) ?? null;
 }
 
+/** The value of a stored term of the field `user_id`; null for any other term. */
+export function userIdIn(term: string): string | null {
+  const pair = parseOr(plainId(term), null);
+  return Array.isArray(pair) && pair[0] === USER_FIELD ? String(pair[1]) : null;
+}
+
 /** The terms of the index of which a context must have one, to match this term of a query. */
 export function alternativesOf(term: string): string[] {
   const person = personIn(term);

@@ -105,6 +105,8 @@ export interface Target {
   readonly stampMs: number;
   /** Of the encoded command. */
   readonly format: number;
+  /** An edit leaves the message its author's. From ROOM_FORMAT on. */
+  readonly keepsAuthors?: boolean;
 }
 
 /** Announces the stored window of `header`; `wasDue`: whether compaction was due before the change. */

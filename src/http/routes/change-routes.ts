@@ -6,14 +6,23 @@ import { keepEventSource } from '../../streams/index.ts';
 import { lastingOf } from '../hooks/rights.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { LIST_FILTERS, PREFIX, storedPrefix, storedTerms, userTerms } from './context-routes.ts';
-import { count, LIMIT, listOf, pageSize, text } from './schemas.ts';
+import { count, LIMIT, listOf, pageSize, text, withOptional } from './schemas.ts';
 
-const CHANGE = closed({
-  id: text,
-  version: count,
-  last_seq: { ...count, description: '0 for a purged context.' },
-  status: { type: 'string', enum: ['active', 'tombstoned', 'purged'] },
-});
+const CHANGE = withOptional(
+  {
+    id: text,
+    version: count,
+    last_seq: { ...count, description: '0 for a purged context.' },
+    status: { type: 'string', enum: ['active', 'tombstoned', 'purged'] },
+  },
+  {
+    left: {
+      type: 'boolean',
+      const: true,
+      description: 'With user: her listing no longer has the context.',
+    },
+  },
+);
 const PAGE = closed(
   {
     changes: listOf(CHANGE),
@@ -48,7 +57,7 @@ export function mountChangeRoutes(api: Api, deps: ApiRouteDeps): void {
     },
     summary: 'List the contexts that have changed',
     description:
-      'Reports each context at least once after each change, in no order. A purged context passes all filters but prefix. With Accept: text/event-stream or as a WebSocket, the call stays open.',
+      'Reports each context at least once after each change, in no order. A purged context passes the filters by metadata. With Accept: text/event-stream or as a WebSocket, the call stays open.',
     query: {
       cursor: {
         type: 'string',

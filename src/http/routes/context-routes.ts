@@ -6,13 +6,14 @@ import { FairQueue } from '../../base/fair-queue.ts';
 import { coversContext } from '../../base/rights.ts';
 import { eraseFamily } from '../../catalog/index.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
-import { metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
+import { leftoversTerm, metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
 import { LIST_ORDERS } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { FILTERS_MAX } from '../../base/constants.ts';
 import { forbidden, listedPrefix } from '../hooks/rights.ts';
 import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
+import { erasureWarning } from './erasure-warning.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, listOf, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, SHARE, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeOf, timeRangeOf } from './time-range.ts';
@@ -24,7 +25,6 @@ const CLOCK_SKEW_MS = 60_000;
 const QUERY_BYTES_MAX = 1024;
 export const FILTERS = { 'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' } } as const;
 const USER = { type: 'string', minLength: 1, maxLength: PERSON_LENGTH_MAX } as const;
-const MAY_HAVE_MISSED = 'Some conversations are older than the authors of messages. They were erased only if their user_id names this user.';
 export const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 export const LIST_FILTERS = {
   'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
@@ -44,6 +44,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       ...PREFIX,
       status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all, but only active ones by last_message_at.' },
       ...LIST_FILTERS,
+      leftovers_of: { ...USER, description: 'Only contexts in which an erasure of this person may have left some of her words.' },
       order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Every order works with any number of contexts, in both directions.' },
       direction: { type: 'string', enum: ['asc', 'desc'], description: 'Absent: asc by id, desc by time.' },
       include: { type: 'string', enum: ['last_message', 'preview'], description: 'Adds the newest message of each context, or the beginnings of its first question and its newest message.' },
@@ -56,6 +57,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { grant } = request;
     const status = request.query.status ?? (order === 'last_message_at' ? 'active' : null);
     const terms = [...storedTerms(grant, request.query['metadata.KEY']), ...userTerms(grant, request.query.user)];
+    if (request.query.leftovers_of !== null) terms.push(leftoversTerm(grant.tenant, request.query.leftovers_of));
     const descending = direction === null ? order !== 'id' : direction === 'desc';
     const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
@@ -96,11 +98,12 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const others = [...metadata].filter(([key, value]) => key !== USER_FIELD || value !== user);
     const terms = [...storedTerms(grant, new Map(others)), ...userTerms(grant, user)];
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms, ...(updatedBefore !== null && { updatedBefore }) };
-    const { complete, purged, redacted, contexts, hasUnattributed } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
+    const { complete, purged, redacted, contexts, ...doubts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
     const counts = { purged, ...(user !== null && { redacted }) };
     request.audited = counts;
     if (!complete) return sender.sendValue(reply, 202, { status: 'purging', ...counts, contexts });
-    if (hasUnattributed) reply.header('fastpaca-warning', MAY_HAVE_MISSED);
+    const warning = erasureWarning(doubts);
+    if (warning !== '') reply.header('fastpaca-warning', warning);
     return sender.sendEmpty(reply, 204);
   });
 
@@ -110,12 +113,12 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     params: CONTEXT,
     query: { user: { ...USER, description: 'The person.' } },
     required: ['user'],
-    success: { 200: closed({ share: SHARE, seqs: { ...listOf(count), description: 'With part: her messages and the answers to them, removed ones too.' } }) },
+    success: { 200: closed({ share: SHARE, seqs: { ...listOf(count), description: 'With part: her messages and the answers to them, removed ones too.' }, others: { ...listOf(count), description: 'Present if a listing says has_others: the messages that her export leaves out.' } }, ['share', 'seqs']) },
     errors: [...READ_ERRORS, 'archive_unavailable'],
   });
   api.get('/contexts/:id/share', { schema: getShare }, async (request, reply) => {
-    const { share, seqs } = await store.people.shareOf(request.params.id, request.query.user, () => deps.clientOf(request));
-    return sender.sendValue(reply, 200, { share, seqs: seqsOf(seqs) });
+    const { share, seqs, others } = await store.people.shareOf(request.params.id, request.query.user, () => deps.clientOf(request));
+    return sender.sendValue(reply, 200, { share, seqs: seqsOf(seqs), ...(others.length > 0 && { others: seqsOf(others) }) });
   });
 
   const searchMessages = operation({
@@ -233,6 +236,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
 
   const patchMetadata = operation({
     call: { name: 'patchMetadata', rights: ['write'] },
+    headers: USER_HEADER,
     summary: 'Change metadata by JSON merge patch (RFC 7396)',
     params: CONTEXT,
     body: PATCH_BODY,

@@ -204,13 +204,14 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
     summary: `Change the metadata of a message by its ${by}`,
     description: 'A JSON merge patch (RFC 7396). It takes a version, but is no edit: edited_at, window and summary stay. It sets updated_at of the context. The first patch of a message stores a copy of its parts, and include=all shows the former metadata.',
     params,
+    headers: USER_HEADER,
     body: PATCH_BODY,
     success: { 200: ref('Appended') },
     errors: [...WRITE_ERRORS, 'message_not_found', 'archive_unavailable'],
   });
   api.patch(`${path}/metadata`, { schema: patchMessage, ...smallBody(deps) }, async (request, reply) => {
     const patch = { patchText: parseMessagePatch(bodyOf(request), deps.config), bytesMax: deps.config.messageBytesMax };
-    const { body } = await store.patchMessage(request.params.id, nameOf(request.params), patch, () => clientOf(request));
+    const { body } = await store.patchMessage(request.params.id, nameOf(request.params), patch, () => clientOf(request), requesterOf(request));
     return sender.send(reply, 200, body);
   });
 

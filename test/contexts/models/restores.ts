@@ -8,6 +8,7 @@ import {
   type Table,
 } from '../../../src/contexts/index.ts';
 import type { MemoryRows } from '../../support/contexts-fixture.ts';
+import { decodeTracedAuthor } from '../../../src/contexts/index.ts';
 
 export type Step = CommandOf<'restore'>;
 export const PURGE: Command = { type: 'purge', context: 'c' };
@@ -17,7 +18,7 @@ export function rowsOf({ stored }: MemoryRows): Step['rows'] {
   return [...stored].flatMap(([name, value]) => {
     const [table, , ...key] = name.split('|') as [Table, string, ...string[]];
     const keys = RESTORED_TABLES[table]?.keys;
-    if (keys === undefined) return [];
+    if (keys === undefined || (table === 'author' && !decodeTracedAuthor(value))) return [];
     return [{ table, key: keys === 'number' ? Number(key[0]) : key.join('|'), value }];
   });
 }

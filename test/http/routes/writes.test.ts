@@ -18,6 +18,7 @@ async function open(t: TestContext) {
       purged: 1,
       redacted: 0,
       hasUnattributed: false,
+      leftovers: [],
     };
   };
   const tenants = { count: async () => 0, erase };

@@ -148,6 +148,8 @@ class ContextInfo(_Context, total=False):
     """Present if people have written in it, and nobody owns it."""
     share: Literal["whole", "part"]
     """With ``user``: how much of it an erasure of that person takes."""
+    has_others: bool
+    """With the share ``whole``: it is older than authors, and other people have written since."""
     last_message: Message | None
     """With ``include="last_message"``."""
     preview: dict[str, Any]
@@ -161,7 +163,12 @@ class ContextsPage(TypedDict):
     next_cursor: str | None
 
 
-class Change(TypedDict):
+class _Left(TypedDict, total=False):
+    left: bool
+    """With ``user``: present if her listing no longer has the context."""
+
+
+class Change(_Left):
     id: str
     version: int
     last_seq: int
@@ -179,7 +186,12 @@ class ChangeBatch(TypedDict):
     """The stream has not caught up yet."""
 
 
-class Share(TypedDict):
+class _Others(TypedDict, total=False):
+    others: list[int]
+    """If a listing says ``has_others``: the messages that her export leaves out."""
+
+
+class Share(_Others):
     share: Literal["whole", "part", "none"]
     seqs: list[int]
     """With ``part``: her messages and the answers to them, removed ones too."""

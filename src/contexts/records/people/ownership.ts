@@ -1,13 +1,15 @@
 /**
  * The person and the application that a context belongs to. Clients replace metadata at will, so
- * the settings keep both apart from it. commands/people.ts applies these rules to each write.
+ * the settings keep both apart from it. commands/people/owner.ts applies these rules to each write.
  *
- *   write                                       owner   basis   an erasure of Ada takes
- *   Ada creates it, or asks the first question  ada     first   all of it
- *   then Bob writes                             none            her messages
- *   the program sets user_id to ada             ada     named   all of it, even if others write
- *   a PUT leaves user_id out                    ada     named   all of it
- *   the program changes user_id to bob          bob     named   nothing: her messages are his
+ *   write                                   owner   basis     an erasure of Ada takes
+ *   Ada creates it, or forks it             ada     created   all of it
+ *   then Bob writes or votes                none              her messages
+ *   a backend creates it, and Ada asks      ada     alone     all of it
+ *   then the backend posts, without a name  none              her messages
+ *   the program sets user_id to ada         ada     named     all of it, even if others write
+ *   a PUT leaves user_id out                ada     named     all of it
+ *   the program changes user_id to bob      bob     named     nothing: her messages are his
  */
 import {
   BOOL,
@@ -17,6 +19,7 @@ import {
   STRING,
   textOf,
   UINT,
+  withOptional,
   type ValueOf,
 } from '../../../base/codec.ts';
 import { asObject, parseOr } from '../../../base/json.ts';
@@ -27,11 +30,14 @@ export const APP_FIELD = 'app';
 /** Merges kept per context. Messages of a dropped merge revert to their original author. */
 const MERGES_MAX = 64;
 
-export const OWNERSHIP = record({
+const BASE_OWNERSHIP = record({
   /** '': nobody. */
   owner: STRING,
-  /** `history`: it is anonymous, and a request of the owner has repeated all of it. */
-  basis: oneOf('named', 'first', 'history'),
+  /**
+   * `history`: it is anonymous, and a request of the owner has repeated all of it.
+   * `first`: she spoke first, before ROOM_FORMAT. Only its messages tell whether she is alone.
+   */
+  basis: oneOf('named', 'first', 'history', 'created', 'alone'),
   /** Others than the owner have written. The table `author` lists them (authors.ts). */
   hasAuthors: BOOL,
   /** It began before messages had authors, so it may have anybody's words. */
@@ -41,6 +47,8 @@ export const OWNERSHIP = record({
   /** The application that the metadata has named last, while it names none. */
   keptApp: STRING,
 });
+/** `asker`: it has no owner, and only this person has asked in it. Needs ROOM_FORMAT. */
+export const OWNERSHIP = withOptional(BASE_OWNERSHIP, 'asker', STRING);
 export interface Ownership extends ValueOf<typeof OWNERSHIP> {}
 
 export const UNOWNED: Ownership = {
@@ -67,6 +75,26 @@ export function isShared({ owner, hasAuthors }: Ownership): boolean {
   return owner === '' && hasAuthors;
 }
 
+/** The person who pays for its calls, in the API's bill and in SQL; '' for nobody. */
+export function billedIn({ owner, basis, asker = '' }: Ownership): string {
+  return owner === '' || basis === 'history' ? asker : owner;
+}
+
+/** The `user_id` of an earlier release may be a guess, and others have written since. */
+export function isJoinedByOthers({
+  owner,
+  predatesAuthors,
+  hasAuthors,
+  basis,
+}: Ownership): boolean {
+  return owner !== '' && basis === 'named' && predatesAuthors && hasAuthors;
+}
+
+/** Whether replicas before ROOM_FORMAT can decode it. */
+export function predatesRooms({ basis, asker }: Ownership): boolean {
+  return basis !== 'created' && basis !== 'alone' && asker === undefined;
+}
+
 /** The user and the application in the metadata, as filters match them; '' for none. */
 export function namesIn(metadataText: Uint8Array): { user: string; app: string } {
   const metadata = asObject(parseOr(textOf(metadataText), null));
@@ -90,7 +118,7 @@ export interface MetadataChange {
   /** Null for a new context. */
   readonly before: Uint8Array | null;
   readonly after: Uint8Array;
-  /** `gateway`: it adds the user of a call to metadata without one. */
+  /** `gateway`: it adds the user of a call to metadata without one, which names no owner. */
   readonly by: 'program' | 'gateway' | 'fork';
   readonly stampMs: number;
 }
@@ -99,8 +127,7 @@ export function afterMetadata(ownership: Ownership, change: MetadataChange): Own
   const before = change.before === null ? { user: '', app: '' } : namesIn(change.before);
   const { user, app } = namesIn(change.after);
   const next = { ...ownership, keptApp: app === '' ? before.app || ownership.keptApp : '' };
-  if (user === '' || user === before.user) return next;
-  if (change.by === 'gateway') return mayGetOwner(next) ? ownedBy(next, user, 'first') : next;
+  if (user === '' || user === before.user || change.by === 'gateway') return next;
   const named = ownedBy(next, user, 'named');
   const from = before.user || (ownership.basis === 'named' ? ownership.owner : '');
   // A fork for another user is no account merge: its messages keep their authors.
@@ -125,7 +152,8 @@ export function mayGetOwner({ owner, basis, hasAuthors }: Ownership): boolean {
 }
 
 export function ownedBy(ownership: Ownership, owner: string, basis: Ownership['basis']): Ownership {
-  return { ...ownership, owner, basis };
+  const { asker: _asker, ...others } = ownership;
+  return { ...others, owner, basis };
 }
 
 /** The person whose message it is now; '' if its request named none. */

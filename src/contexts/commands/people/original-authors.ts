@@ -2,14 +2,14 @@
  * A program that sends a whole history stores the words of others again, after a rewind or as
  * copies. They stay their author's, or the erasure of that person would miss them.
  */
-import { textOf } from '../../base/codec.ts';
-import { seqsOf } from '../../base/seq-ranges.ts';
-import { MESSAGES_MAX } from '../../messages/message-limits.ts';
-import type { CommandOf, TurnChanges } from '../records/commands.ts';
-import { decodeMessageRow, messageOf, type NewMessage } from '../records/message.ts';
-import type { Target } from '../records/outcome.ts';
-import { personOf, UNOWNED } from '../records/people/ownership.ts';
-import { Removals } from '../records/past-messages.ts';
+import { textOf } from '../../../base/codec.ts';
+import { seqsOf } from '../../../base/seq-ranges.ts';
+import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
+import type { CommandOf, TurnChanges } from '../../records/commands.ts';
+import { decodeMessageRow, messageOf, type NewMessage } from '../../records/message.ts';
+import type { Target } from '../../records/outcome.ts';
+import { personOf, UNOWNED } from '../../records/people/ownership.ts';
+import { Removals } from '../../records/past-messages.ts';
 
 /** A turn of the gateway says which of its messages are copies. */
 export function withAuthorsOfCopies(

@@ -1,0 +1,109 @@
+/** An applied command of a client, and what it shows of the people behind it. */
+import { seqsOf } from '../../../base/seq-ranges.ts';
+import type { Command } from '../../records/commands.ts';
+import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
+import { decodeMessageRow, hasAuthor, type MessageRow } from '../../records/message.ts';
+import type { Outcome } from '../../records/outcome.ts';
+import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
+import { Removals } from '../../records/past-messages.ts';
+import type { Rows, Table, Write } from '../../records/tables.ts';
+
+const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replacement']);
+/** Messages after the system prompt that are searched for a question. Beyond them, one is assumed. */
+const GREETINGS_MAX = 16;
+/** The newest messages, which are searched for the question of a draft. */
+const STEPS_MAX = 64;
+
+export interface Applied {
+  readonly command: Command;
+  readonly outcome: Outcome;
+  readonly stampMs: number;
+  /** Of the encoded command. */
+  readonly format: number;
+}
+
+export interface Change extends Applied {
+  /** The rows before the command. */
+  readonly stored: Rows;
+  /** Absent for a new context. */
+  readonly headerBefore: ContextHeader | undefined;
+  /** Absent also for an unfinished fork or restore. */
+  readonly configBefore: ContextConfig | undefined;
+  /** After the command. */
+  readonly header: ContextHeader;
+  readonly config: ContextConfig;
+}
+
+/** Overlay of pending writes. `withWrites` ignores the context, so index terms would collide. */
+export function after(stored: Rows, writes: readonly Write[]): Pick<Rows, 'get'> {
+  return {
+    get(table, context, key) {
+      const last = writes.findLast(
+        (w) => w.table === table && w.context === context && w.key === key,
+      );
+      return last === undefined ? stored.get(table, context, key) : (last.value ?? undefined);
+    },
+  };
+}
+
+/** '' if the request named nobody. */
+export function senderOf({ command }: Applied): string {
+  return command.origin?.person ?? '';
+}
+
+export function isAuthored(write: Write): boolean {
+  return MESSAGE_TABLES.has(write.table) && write.value !== null && hasAuthor(write.value);
+}
+
+/** The messages that the command has added to the end of the log. */
+export function addedRows({ outcome, headerBefore }: Change): MessageRow[] {
+  const lastSeq = headerBefore?.lastSeq ?? 0;
+  return outcome.writes.flatMap(({ table, key, value }) => {
+    const isAdded = table === 'message' && Number(key) > lastSeq;
+    return (isAdded && decodeMessageRow(value ?? undefined)) || [];
+  });
+}
+
+/** Whether the context had a question before the command. */
+export function hadQuestion({ stored, command, headerBefore: header }: Change): boolean {
+  if (header === undefined) return false;
+  if (header.lastSeq - header.leadingSeq > GREETINGS_MAX) return true;
+  for (let seq = header.leadingSeq + 1; seq <= header.lastSeq; seq++) {
+    const row = decodeMessageRow(stored.get('message', command.context, seq));
+    if (row?.beginsTurn !== false) return true;
+  }
+  return false;
+}
+
+/** The people whose words the command has stored, in the order of their messages. */
+export function writersOf(change: Change, ownership: Ownership): string[] {
+  const writers = new Set<string>();
+  for (const write of change.outcome.writes) {
+    const row = isAuthored(write) ? decodeMessageRow(write.value ?? undefined) : null;
+    if (row !== null) writers.add(personOf(row, ownership));
+  }
+  const drafter = drafterOf(change);
+  if (drafter !== '') writers.add(drafter);
+  return [...writers];
+}
+
+/** The person whose draft the command opens, or ''. One that names nobody answers the last question. */
+export function drafterOf({ stored, command, header, config }: Change): string {
+  if (draftOf(command) === null) return '';
+  const { context, origin, type } = command;
+  if (origin?.person) return origin.person;
+  const { ownership = UNOWNED } = config;
+  if (type !== 'draft_open' || !ownership.hasAuthors) return '';
+  const newest = new Removals(stored, context).lastCurrent(header.lastSeq + 1, STEPS_MAX);
+  for (const seq of seqsOf(newest).toReversed()) {
+    const row = decodeMessageRow(stored.get('message', context, seq));
+    if (row?.beginsTurn === true) return personOf(row, ownership);
+  }
+  return '';
+}
+
+/** The draft that the command opens. A call aside stores no text. */
+export function draftOf(command: Command): string | null {
+  if (command.type === 'draft_open') return command.draft;
+  return command.type === 'call_begin' && command.turn !== null ? command.call : null;
+}

@@ -1,0 +1,220 @@
+/**
+ * Notes who has written. It follows each command of a client, and updates the owner (owner.ts) and
+ * the index of the others (records/people/authors.ts). A write of the owner adds no row.
+ */
+import { equalBytes } from '../../../base/codec.ts';
+import { rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
+import { decodeConfig, encodeConfig, isVisible } from '../../records/context-record.ts';
+import { ROOM_FORMAT, type ContextConfig } from '../../records/context-record.ts';
+import { listDrafts } from '../../records/draft-rows.ts';
+import { decodeMessageRow, EDITS_MAX } from '../../records/message.ts';
+import { indexWrites } from '../../records/metadata-index.ts';
+import type { Outcome } from '../../records/outcome.ts';
+import { authorRemoval, authorRowIndexing, authorWrites } from '../../records/people/authors.ts';
+import { readAuthor, tracesOf, withTraces, type Traces } from '../../records/people/authors.ts';
+import { afterMetadata, mayGetOwner, ownershipOf } from '../../records/people/ownership.ts';
+import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
+import type { Rows, Write } from '../../records/tables.ts';
+import { addedRows, after, drafterOf, draftOf, hadQuestion, isAuthored } from './change.ts';
+import { senderOf, writersOf, type Applied, type Change } from './change.ts';
+import { firstSpeakerAfter } from './first-speaker.ts';
+import { ownerAfter } from './owner.ts';
+
+/** Above all versions. */
+const NEVER = Number.MAX_SAFE_INTEGER;
+
+/** A former owner may have written anything so far. A visitor, such as a voter, has no message. */
+type AuthorKind = 'writer' | 'formerOwner' | 'visitor';
+
+export function withPeople(stored: Rows, applied: Applied): Outcome {
+  const { command, outcome, format } = applied;
+  const { context, origin, type } = command;
+  if (!outcome.reply.ok || outcome.writes.length === 0) return outcome;
+  if (origin === undefined && type !== 'restore' && outcome.config?.ownership === undefined)
+    return outcome;
+  // These change the ownership by themselves.
+  if (format >= ROOM_FORMAT && (type === 'purge_owned' || type === 'erase_author')) return outcome;
+  const headerBefore = stored.header(context);
+  const header = outcome.header ?? headerBefore;
+  const configBefore = stored.config(context);
+  const config = outcome.config ?? configBefore ?? hiddenConfig(stored, applied);
+  if (header === undefined || config === null) return outcome;
+  const change = { ...applied, stored, headerBefore, configBefore, header, config };
+  // A backup has the ownership already, but not the index.
+  if (type === 'restore') return withIndexed(change);
+  return concernsNobody(change) ? outcome : withOwnerAndAuthors(change);
+}
+
+/** Fast path for writes that cannot change the ownership, such as an anonymous append. */
+function concernsNobody({ command, outcome, config, format }: Change): boolean {
+  if (command.origin?.person || command.type === 'draft_open') return false;
+  const { owner, basis, asker } = config.ownership ?? UNOWNED;
+  if (outcome.config !== null || basis === 'history') return false;
+  const isAlone = owner !== '' && (basis === 'alone' || basis === 'first');
+  if (format >= ROOM_FORMAT && (isAlone || asker !== undefined)) return false;
+  return !outcome.writes.some(isAuthored);
+}
+
+/** The settings of an unfinished fork or restore, which `Rows.config` hides. */
+function hiddenConfig(stored: Rows, { command, outcome }: Applied): ContextConfig | null {
+  return decodeConfig(after(stored, outcome.writes).get('config', command.context, ''));
+}
+
+/** An author whose own row the step restores keeps that row. */
+function withIndexed(change: Change): Outcome {
+  const { stored, command, outcome, config } = change;
+  const { ownership = UNOWNED } = config;
+  const restored = outcome.writes.filter(({ table }) => table === 'author');
+  const isRestored = (person: string): boolean =>
+    restored.some(({ key }) => key === JSON.stringify(person));
+  const authors = writersOf(change, ownership).filter(
+    (person) => person !== ownership.owner && !isRestored(person),
+  );
+  return withAdded(outcome, [
+    ...restored.flatMap(({ key }) => authorRowIndexing(stored, command.context, key)),
+    ...authors.flatMap((person) => noteAuthor(change, { person, kind: 'writer' })),
+  ]);
+}
+
+function withAdded(outcome: Outcome, writes: readonly Write[]): Outcome {
+  return writes.length === 0 ? outcome : { ...outcome, writes: [...outcome.writes, ...writes] };
+}
+
+function withOwnerAndAuthors(change: Change): Outcome {
+  const { stored, command, outcome, config, format } = change;
+  const earlier = earlierOwnership(change);
+  const named = withMetadata(change, earlier);
+  const writers = writersOf(change, named);
+  const decided =
+    format >= ROOM_FORMAT ? ownerAfter(change, named) : firstSpeakerAfter(change, named, writers);
+  const merged = named.merges === earlier.merges ? undefined : named.merges.at(-1)?.from;
+  const authors = authorsOf(change, { earlier, decided, writers, merged });
+  const ownership =
+    authors.size > 0 && !decided.hasAuthors ? { ...decided, hasAuthors: true } : decided;
+
+  const writes = [...authors].flatMap(([person, kind]) => {
+    const traces = format >= ROOM_FORMAT && { traces: tracesIn(change, earlier, { person, kind }) };
+    return noteAuthor(change, { person, kind, ...traces });
+  });
+  if (merged !== undefined && !authors.has(merged))
+    writes.push(...authorRemoval(stored, command.context, merged));
+  // The feed reports only outcomes with a header, and the draft of a new author has none.
+  const isJoined = writes.some(({ table }) => table === 'metadata');
+  const indexed = withAdded(isJoined ? { ...outcome, header: change.header } : outcome, writes);
+  const isStored = ownership === earlier && config.ownership !== undefined;
+  return isStored ? indexed : withOwnership({ ...change, outcome: indexed }, ownership);
+}
+
+function earlierOwnership({ command, configBefore, config }: Change): Ownership {
+  if (configBefore !== undefined) return ownershipOf(configBefore);
+  // The plan of a fork has that of its source.
+  return command.type === 'copy' ? ownershipOf(config) : UNOWNED;
+}
+
+function changesMetadata({ command, outcome, configBefore }: Change): boolean {
+  if (command.type === 'copy' || outcome.config === null) return false;
+  return !configBefore || !equalBytes(configBefore.metadataText, outcome.config.metadataText);
+}
+
+function withMetadata(change: Change, earlier: Ownership): Ownership {
+  const { command, config, configBefore, stampMs } = change;
+  if (!changesMetadata(change)) return earlier;
+  const metadata = { before: configBefore?.metadataText ?? null, after: config.metadataText };
+  const by = command.type === 'call_begin' ? 'gateway' : 'program';
+  return afterMetadata(earlier, { ...metadata, by, stampMs });
+}
+
+interface Decision {
+  readonly earlier: Ownership;
+  readonly decided: Ownership;
+  readonly writers: readonly string[];
+  /** The person whose messages the command gives to another account. */
+  readonly merged: string | undefined;
+}
+
+/** The people whose rows the command writes. */
+function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> {
+  const { earlier, decided, writers, merged } = decision;
+  const hasLostIt = earlier.basis !== 'history' && earlier.owner !== decided.owner;
+  const former = hasLostIt && earlier.owner !== merged ? earlier.owner : '';
+  const sender = senderOf(change);
+  const hasRoomRules = change.format >= ROOM_FORMAT;
+  // The log has the id of the sender, and only an erasure in this context removes it.
+  const isVisit = hasRoomRules
+    ? change.command.type !== 'repeat_history' && sender !== merged
+    : change.command.type === 'copy';
+  const authors = new Map<string, AuthorKind>();
+  for (const person of [former, isVisit ? sender : '', ...writers]) {
+    if (person === '' || person === decided.owner) continue;
+    const kind = writers.includes(person) ? 'writer' : 'visitor';
+    authors.set(person, person === former ? 'formerOwner' : kind);
+  }
+  // The owner of a fork may edit its copies, and lose the fork later.
+  const mayEditOthers = hasRoomRules && sender !== '' && !authors.has(sender) && earlier.hasAuthors;
+  if (mayEditOthers && editedBySender(change, decided).length > 0) authors.set(sender, 'visitor');
+  return authors;
+}
+
+interface Noted {
+  readonly person: string;
+  readonly kind: AuthorKind;
+  /** Of this command. */
+  readonly traces?: Traces;
+}
+
+function tracesIn(change: Change, earlier: Ownership, { person, kind }: Noted): Traces {
+  const isSender = person === senderOf(change);
+  const isCreator = isSender && change.headerBefore === undefined;
+  const questions = addedRows(change).filter((row) => row.beginsTurn && row.author !== '');
+  const isFirstAsker = questions[0] !== undefined && personOf(questions[0], earlier) === person;
+  const asksFirst = isFirstAsker && (mayGetOwner(earlier) || !hadQuestion(change));
+  return {
+    isOpener: kind === 'formerOwner' || isCreator || asksFirst,
+    hasSetMetadata: isSender && change.command.type === 'put' && changesMetadata(change),
+    edited: isSender ? editedBySender(change, earlier) : [],
+  };
+}
+
+/** The messages that the command replaces or votes on, and that are not the sender's. */
+function editedBySender(change: Change, ownership: Ownership): SeqRanges {
+  const { stored, command, outcome } = change;
+  const formers = outcome.writes.filter(({ table, value }) => table === 'former' && value !== null);
+  const seqs = formers.map(({ key }) => Math.floor(Number(key) / EDITS_MAX));
+  const isAnothers = (seq: number): boolean => {
+    const row = decodeMessageRow(stored.get('message', command.context, seq));
+    return row !== null && personOf(row, ownership) !== senderOf(change);
+  };
+  return rangesOf([...new Set(seqs)].filter(isAnothers).toSorted((a, b) => a - b));
+}
+
+function noteAuthor(change: Change, { person, kind, traces }: Noted): Write[] {
+  const { stored, command, header, headerBefore: before } = change;
+  const { context } = command;
+  const wasOwner = kind === 'formerOwner';
+  const known = readAuthor(stored, context, person);
+  const { open } = listDrafts(stored, context);
+  const drafts = open.filter((id) => wasOwner || known?.drafts.includes(id));
+  const opened = drafterOf(change) === person ? draftOf(command) : null;
+  const writesFrom = wasOwner || !isVisible(before) ? 1 : before.version + 1;
+  const firstVersion = kind === 'visitor' ? NEVER : writesFrom;
+  const allTraces = traces === undefined ? known?.traces : withTraces(tracesOf(known), traces);
+  const author = {
+    firstVersion: Math.min(firstVersion, known?.firstVersion ?? firstVersion),
+    lastVersion: header.version,
+    drafts: opened === null ? drafts : [...drafts, opened],
+    ...(allTraces && { traces: allTraces }),
+  };
+  return authorWrites(stored, { context, person }, author);
+}
+
+/** The revision of the settings stays: no client has changed them. */
+function withOwnership(change: Change, ownership: Ownership): Outcome {
+  const { stored, command, outcome, header, config } = change;
+  const { context } = command;
+  const next = { ...config, ownership };
+  const writes = outcome.writes.filter(({ table }) => table !== 'config');
+  writes.push({ table: 'config', context, key: '', value: encodeConfig(next) });
+  writes.push(...indexWrites(after(stored, writes), context, config, next));
+  // Caches take settings only together with a header.
+  return { ...outcome, writes, header, config: isVisible(header) ? next : null };
+}

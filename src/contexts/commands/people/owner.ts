@@ -1,0 +1,86 @@
+/** Who owns a context after a write, and whom its bill names. The cases are in records/people/ownership.ts. */
+import { isVisible } from '../../records/context-record.ts';
+import { RoleKind } from '../../records/message.ts';
+import { isOfModelOrTool } from '../../records/people/answers.ts';
+import { billedIn, mayGetOwner, ownedBy, personOf } from '../../records/people/ownership.ts';
+import type { Ownership } from '../../records/people/ownership.ts';
+import { addedRows, hadQuestion, senderOf, type Change } from './change.ts';
+
+/** `before`: with the `user_id` that the command sets. Returns that object if nothing changes. */
+export function ownerAfter(change: Change, before: Ownership): Ownership {
+  if (before.basis === 'named' && before.owner !== '') return before;
+  if (change.command.type === 'repeat_history')
+    return mayGetOwner(before) ? ownedBy(before, senderOf(change), 'history') : before;
+  const claimed = withClaim(change, before);
+  const hasOwner = claimed.owner !== '' && keepsOwner(change, claimed);
+  return hasOwner ? claimed : withoutOwner(change, before);
+}
+
+function withClaim(change: Change, before: Ownership): Ownership {
+  const isNew = change.headerBefore === undefined;
+  const sender = senderOf(change);
+  if (isNew && sender !== '') return ownedBy(before, sender, 'created');
+  // A fork that names nobody.
+  if (isNew && before.basis === 'created') return ownedBy(before, before.owner, 'alone');
+  if (!mayGetOwner(before)) return before;
+  const [first] = peopleOf(change, before);
+  if (first === undefined) return before;
+  // She goes on in the anonymous context that was her history.
+  if (first === before.owner) return ownedBy(before, first, 'created');
+  return hadMessages(change) ? before : ownedBy(before, first, 'alone');
+}
+
+function keepsOwner(change: Change, ownership: Ownership): boolean {
+  const { command, header, headerBefore } = change;
+  const { owner, basis } = ownership;
+  if (basis === 'created' && command.type === 'copy') return true;
+  if (peopleOf(change, ownership).some((person) => person !== owner)) return false;
+  if (basis === 'created') return true;
+  // The chat of another visitor may have had the same history so far.
+  if (basis === 'history')
+    return !isVisible(headerBefore) || header.lastSeq === headerBefore.lastSeq;
+  return !addsPost(change);
+}
+
+/** The people who write by this command. An edit or a rewind may store others' messages again. */
+function peopleOf(change: Change, ownership: Ownership): string[] {
+  const { command } = change;
+  const isImport = command.type === 'append' && command.imported !== undefined;
+  const rows = isImport || command.type === 'copy' ? addedRows(change) : [];
+  const people = [senderOf(change), ...rows.map((row) => personOf(row, ownership))];
+  return people.filter((person) => person !== '');
+}
+
+/** Beyond the system prompt. */
+function hadMessages({ headerBefore }: Change): boolean {
+  return headerBefore !== undefined && headerBefore.lastSeq > headerBefore.leadingSeq;
+}
+
+/** A post names nobody, and is neither a system prompt nor an answer. A greeting is one. */
+function addsPost(change: Change): boolean {
+  const rows = addedRows(change).filter(({ roleKind }) => roleKind !== RoleKind.system);
+  if (rows[0]?.author === '' && !hadMessages(change)) return true;
+  return rows.some((row) => row.author === '' && !isOfModelOrTool(row));
+}
+
+function withoutOwner(change: Change, before: Ownership): Ownership {
+  const askers = new Set(askersOf(change, before));
+  if (hadAskers(change, before)) askers.add(billedIn(before));
+  const [asker = ''] = askers.size === 1 ? askers : [];
+  if (before.owner === '' && asker === (before.asker ?? '')) return before;
+  return { ...ownedBy(before, '', before.basis), ...(asker !== '' && { asker }) };
+}
+
+/** '' stands for a question that names nobody. */
+function askersOf(change: Change, ownership: Ownership): string[] {
+  const questions = addedRows(change).filter(({ beginsTurn }) => beginsTurn);
+  const askers = questions.map((row) => personOf(row, ownership));
+  const isCall = change.command.type === 'call_begin' || change.command.type === 'model_call';
+  return isCall && senderOf(change) !== '' ? [...askers, senderOf(change)] : askers;
+}
+
+function hadAskers(change: Change, { asker }: Ownership): boolean {
+  const { headerBefore } = change;
+  if (headerBefore === undefined) return false;
+  return asker !== undefined || headerBefore.costKeys !== undefined || hadQuestion(change);
+}

@@ -1,0 +1,221 @@
+/** The erasure, the bill and the feed of a context that is not one person's (docs/retention.md). */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { seqsOf } from '../../src/base/seq-ranges.ts';
+import { billedIn, decodeTerm, departedHashes, erasedSeqs } from '../../src/contexts/index.ts';
+import { leftoversTerm, ownershipOf, personHash, RESERVED_MS } from '../../src/contexts/index.ts';
+import { POSITION_FORMAT, ROOM_FORMAT, type Command } from '../../src/contexts/index.ts';
+import type { AuthoredQuery } from '../../src/contexts/index.ts';
+import { authoredAnswer } from '../../src/reads/share.ts';
+import { People } from '../../src/service/people.ts';
+import * as made from '../support/contexts-fixture.ts';
+import { assistant, system, user } from '../support/contexts-fixture.ts';
+import { edit, fresh, json, named, older, room, type Store } from './models/people.ts';
+import { stepOf } from './models/restores.ts';
+
+const TITLE = { title: 'My diagnosis' };
+const announcement = () => made.message('announcement', [made.text('Release 2 is out.')]);
+
+function peopleOf(store: Store): People {
+  const read = async (id: string, { query }: { query: AuthoredQuery }) => {
+    const header = store.header(id) ?? assert.fail();
+    const answer = authoredAnswer({ rows: store, id, header, config: store.configOf(id) }, query);
+    return { body: Buffer.from(JSON.stringify(answer)) };
+  };
+  return new People({
+    reads: { read } as never,
+    router: { propose: () => assert.fail(), hasFormat: (format) => format <= store.format },
+    propose: async (command) => store.run(command, ++store.now).reply,
+  });
+}
+
+function isNamed(store: Store, person: string, context = 'c'): boolean {
+  const row = decodeTerm(store.get('metadata', leftoversTerm('', person), ''));
+  return row?.contexts?.includes(context) === true;
+}
+
+/** Such as `1,2, named`: the erased messages, and whether the context is among her leftovers. */
+async function erase(store: Store, person = 'ada', context = 'c'): Promise<string> {
+  const erasure = { person, updatedBefore: null, deadline: Number.POSITIVE_INFINITY };
+  const result = await peopleOf(store).erase(context, erasure);
+  if (result !== 'redacted') return result;
+  assert.equal(store.isIndexed(person, context), false);
+  assert.doesNotMatch(JSON.stringify(store.configOf(context).ownership), new RegExp(person));
+  const seqs = seqsOf(erasedSeqs(store, context)).join() || 'nothing';
+  return isNamed(store, person, context) ? `${seqs}, named` : seqs;
+}
+
+function after(store: Store, person: string, command: Command): Store {
+  assert.equal(store.send(person, command), 'ok');
+  return store;
+}
+
+function vote(store: Store, person: string, seq: number): Store {
+  const patch = { idText: new Uint8Array(), patchText: json({ vote: 1 }), bytesMax: 10_000 };
+  return after(store, person, { type: 'patch_message', context: 'c', seq, ...patch });
+}
+
+function report(store: Store, person: string): Store {
+  const counts = { inputTokens: 10, outputTokens: 5, cachedTokens: 0, toolTokens: 0 };
+  return after(store, person, {
+    type: 'model_call',
+    context: 'c',
+    version: store.head.version,
+    ...counts,
+  });
+}
+
+/** Written by the previous release, and then upgraded. */
+function released(write: (store: Store) => Store): Store {
+  const store = fresh();
+  store.format = POSITION_FORMAT;
+  write(store).format = ROOM_FORMAT;
+  return store;
+}
+
+const byBackend = (metadata = {}) => fresh().put('', metadata).say('', system());
+const hers = (metadata = {}) => fresh().put('ada', metadata).say('ada').say('', assistant());
+const channel = (store: Store) => store.put('').say('ada').say('', user());
+
+const ERASURES: Record<string, [() => Store, string, person?: string]> = {
+  'she created it, and a backend has posted': [() => hers().say('', user()), 'purged'],
+  "it has only her messages, the model's and a system prompt": [
+    () =>
+      byBackend(TITLE)
+        .say('ada')
+        .say('', assistant(), made.message('ai', [made.text('a')])),
+    'purged',
+  ],
+  'announcements follow her question': [
+    () => byBackend().say('ada').say('', announcement(), assistant()),
+    '2,4, named',
+  ],
+  'they follow it in a room that Bob has opened': [
+    () => fresh().say('bob').say('ada').say('', announcement()),
+    '2, named',
+  ],
+  'it begins with a greeting': [() => byBackend().say('', assistant()).say('ada'), '3, named'],
+  'Bob has only voted': [() => vote(hers(), 'bob', 2), '1,2'],
+  'she spoke second in a room with a title and a system prompt': [
+    () => byBackend(TITLE).say('bob').say('ada').say('', assistant()),
+    '3,4',
+  ],
+  'she asked first in the room that Bob has created': [
+    () => fresh().put('bob', TITLE).say('ada'),
+    '1, named',
+  ],
+  "the gateway's fields are its only metadata": [() => hers({ app: 'shop' }).say('bob'), '1,2'],
+  'she has set its title': [() => room().put('cy', TITLE), 'nothing, named', 'cy'],
+  'a moderator has edited': [() => after(room(), 'cy', edit('cy', 2)), 'nothing, named', 'cy'],
+  'her message was moderated': [() => after(room(), 'cy', edit('cy', 1)), '1'],
+  "she has voted on Bob's message": [() => vote(room(), 'ada', 2), '1, named'],
+  'she has voted on her own answer': [
+    () => vote(fresh().say('bob').say('ada').say('', assistant()), 'ada', 3),
+    '2,3',
+  ],
+  'she spoke first in a channel of the previous release': [() => released(channel), '1, named'],
+  'she was alone in the previous release': [
+    () => released((store) => store.put('').say('', system()).say('ada').say('', assistant())),
+    'purged',
+  ],
+  'she opened a room with a title in the previous release': [
+    () => released((store) => store.put('ada', TITLE).say('ada').say('bob')),
+    '1, named',
+  ],
+  'she moderated in the previous release': [
+    () => released((store) => after(store.put('').say('ada').say('bob'), 'cy', edit('cy', 2))),
+    'nothing, named',
+    'cy',
+  ],
+};
+
+for (const [name, [make, result, person]] of Object.entries(ERASURES)) {
+  test(`an erasure: ${name}`, async () => assert.equal(await erase(make(), person), result));
+}
+
+test("a backend's channel is not its only speaker's", async () => {
+  const store = channel(fresh());
+  assert.equal(store.shares(), 'part none none');
+  assert.equal(await erase(store), '1, named');
+  assert.equal(store.say('bob').shown(), '2,3');
+});
+
+test('an erasure names the room whose title may be hers', async () => {
+  const store = hers(TITLE).say('bob', assistant());
+  assert.equal(await erase(store), '1,2, named');
+  assert.equal(await erase(store), 'left');
+  assert.ok(isNamed(store, 'ada'));
+  assert.equal(await erase(store, 'bob'), '1,2,3');
+});
+
+test('during the upgrade, an erasure takes what it did before', async () => {
+  const store = released((each) => each.say('bob').say('ada').say('', announcement()));
+  store.format = POSITION_FORMAT;
+  assert.equal(await erase(store), '2,3');
+});
+
+test('her fork of a room is hers until another person writes in it', async () => {
+  const inFork = (command: Command): Command => ({ ...command, context: 'f' });
+  const forked = () => after(room().fork('cy', null), 'cy', inFork(edit('cy', 1)));
+  assert.equal(await erase(forked(), 'cy', 'f'), 'purged');
+  assert.equal(await erase(forked(), 'bob', 'f'), '2');
+  const joined = after(forked(), 'bob', inFork(made.append([{ ...user(), author: 'bob' }])));
+  assert.equal(await erase(joined, 'cy', 'f'), 'nothing, named');
+});
+
+test('a restore keeps the editors and the leftovers of a room', async () => {
+  const saved = after(room().put('ada', TITLE), 'cy', edit('cy', 2));
+  await erase(saved);
+  const step = stepOf(saved);
+  const store = fresh();
+  store.run({ ...step, config: step.last?.config ?? assert.fail() });
+  assert.ok(isNamed(store, 'ada'));
+  assert.equal(await erase(store, 'cy'), '1, named');
+});
+
+test('the export of an older context leaves out those who have joined it', async () => {
+  const joined = (store: Store) => store.say('bob').say('', assistant()).say('ada');
+  const { share, others } = await peopleOf(joined(older({ user_id: 'ada' }))).shareOf('c', 'ada');
+  assert.deepEqual([share, seqsOf(others)], ['whole', [3, 4]]);
+  assert.deepEqual((await peopleOf(joined(named('ada'))).shareOf('c', 'ada')).others, []);
+});
+
+const PAYERS: Record<string, [() => Store, string]> = {
+  'she created it': [() => hers(), 'ada'],
+  'she is alone in it': [() => byBackend().say('ada'), 'ada'],
+  'an agent has answered, and Bob has voted': [
+    () => vote(hers().say('cy', assistant()), 'bob', 2).say('ada'),
+    'ada',
+  ],
+  'she asks alone after a greeting': [() => byBackend().say('', assistant()).say('ada'), 'ada'],
+  'Bob created it, and only she asks': [() => fresh().put('bob').say('ada'), 'ada'],
+  'Bob asks too': [() => hers().say('bob').say('ada'), ''],
+  'somebody without a name asks too': [() => channel(fresh()), ''],
+  'somebody without a name asks later': [() => vote(hers(), 'bob', 2).say(''), ''],
+  'Bob reports a call': [() => report(hers(), 'bob'), ''],
+  'the program has named her': [() => named('ada').say('bob').say('cy'), 'ada'],
+};
+
+for (const [name, [make, payer]] of Object.entries(PAYERS)) {
+  test(`the bill of a context: ${name}`, () =>
+    assert.equal(billedIn(ownershipOf(make().configOf('c'))), payer));
+}
+
+test('nobody inherits the calls of an erased person', async () => {
+  const store = vote(report(hers(), 'ada'), 'bob', 2);
+  await erase(store);
+  assert.equal(billedIn(ownershipOf(store.say('bob').configOf('c'))), '');
+});
+
+test('a context has the hashes of those who have lost it, for two days', async () => {
+  const store = named('cy').say('ada').put('', { user_id: 'bob' });
+  const hashesOf = (...people: string[]) => people.map((person) => personHash('', person));
+  const mergedAt = store.now;
+  await erase(store);
+  store.run({ type: 'purge', context: 'c' }, ++store.now);
+  assert.deepEqual(departedHashes(store, 'c'), hashesOf('cy', 'ada', 'bob'));
+  store.run({ type: 'forget_departures', context: 'c' }, mergedAt + RESERVED_MS);
+  assert.deepEqual(departedHashes(store, 'c'), hashesOf('ada', 'bob'));
+  store.run({ type: 'forget_departures', context: 'c' }, store.now + RESERVED_MS);
+  assert.equal(store.get('departed', 'c', ''), undefined);
+});
