@@ -134,9 +134,15 @@ test('erase --all-tenants covers every tenant and the conversations without one'
   await assertRefused('acme', 'erase --user ada --all-tenants -y', /no operator/);
   await assertRefused(OPERATOR, 'erase --user ada --all-tenants --tenant acme -y', /not both/, 2);
   const result = JSON.parse(await output(OPERATOR, 'erase --user ada --all-tenants -y --json'));
-  assert.deepEqual([result.conversations, result.redacted, result.status], [5, 4, 'done']);
+  assert.deepEqual([result.conversations, result.redacted], [5, 4]);
+  assert.deepEqual(result.leftover_ids.toSorted(), ['late', 'late', 't-room', 't-room']);
   for (const client of [nobody, acme, copy]) assert.deepEqual(await sharesOf(client, 'ada'), {});
   assert.match(await output(OPERATOR, 'export t-room --tenant copy'), /BOB-1/);
+});
+
+test('a repeated erasure names the rooms that may still have her words', async () => {
+  const said = await output('acme', 'erase --user ada --yes');
+  assert.match(said, /incomplete:\n- .*words in: late, t-room\. .*\n- Look at late, t-room with/);
 });
 
 test('restore --user selects by the same rule, and keeps the authors', async () => {

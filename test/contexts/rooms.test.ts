@@ -5,7 +5,7 @@ import { seqsOf } from '../../src/base/seq-ranges.ts';
 import { billedIn, decodeTerm, departedHashes, erasedSeqs } from '../../src/contexts/index.ts';
 import { leftoversTerm, ownershipOf, personHash, RESERVED_MS } from '../../src/contexts/index.ts';
 import { POSITION_FORMAT, ROOM_FORMAT, type Command } from '../../src/contexts/index.ts';
-import type { AuthoredQuery } from '../../src/contexts/index.ts';
+import { DEFAULT_CONFIG, type AuthoredQuery } from '../../src/contexts/index.ts';
 import { authoredAnswer } from '../../src/reads/share.ts';
 import { People } from '../../src/service/people.ts';
 import * as made from '../support/contexts-fixture.ts';
@@ -146,6 +146,21 @@ test('an erasure names the room whose title may be hers', async () => {
   assert.equal(await erase(store), 'left');
   assert.ok(isNamed(store, 'ada'));
   assert.equal(await erase(store, 'bob'), '1,2,3');
+});
+
+test('an erasure that needs trimmed messages can bring them back', () => {
+  const store = after(
+    fresh().put(''),
+    '',
+    made.put({ policy: { ...DEFAULT_CONFIG.policy, limit: 4 } }),
+  );
+  store.say('bob', user(), assistant()).say('ada').say('', announcement(), assistant());
+  const { version, erasedVersion } = store.head;
+  const acks = [{ context: 'c', upto: 5, version, configRevision: 0 }];
+  store.run({ type: 'ack_archived', context: 'c', acks, tailKeep: 2 });
+  const reply = store.eraseAuthor('ada', { seqs: [5, 3], readVersion: version });
+  assert.ok(!reply.ok && reply.code === 'rows_needed');
+  assert.equal(reply.erasedVersion, erasedVersion);
 });
 
 test('during the upgrade, an erasure takes what it did before', async () => {

@@ -169,7 +169,7 @@ class Story {
       const isChanged = before !== JSON.stringify([this.#reportOf(id), facts]);
       for (const follower of this.#followers) {
         if (isChanged) follower.due.add(id);
-        if (this.#passes(id, follower.filter)) follower.allowed.add(id);
+        if (this.#mayShow(id, follower.filter)) follower.allowed.add(id);
       }
     }
   }
@@ -185,7 +185,7 @@ class Story {
       reader,
       filter: wanted,
       due: new Set(existing),
-      allowed: new Set(existing.filter((id) => this.#passes(id, wanted))),
+      allowed: new Set(existing.filter((id) => this.#mayShow(id, wanted))),
       isFromNow: from === null,
       reading: Promise.resolve(),
     });
@@ -212,9 +212,15 @@ class Story {
     return isVisible(header) ? `${header.status} ${header.version}` : 'purged';
   }
 
+  /** A feed with a person reports all that she loses, whatever its metadata was. */
+  #mayShow(id: string, wanted: Filter): boolean {
+    return this.#passes(id, wanted.person === null ? wanted : { ...wanted, team: null });
+  }
+
   #passes(id: string, { tenant, prefix, person, team }: Filter): boolean {
     if (tenantOf(id) !== tenant || !plainId(id).startsWith(prefix)) return false;
-    if (this.#reportOf(id) === 'purged') return true;
+    // users.test.ts has the purges in a feed with a person.
+    if (this.#reportOf(id) === 'purged') return person === null;
     const facts = this.#facts.get(id) ?? assert.fail();
     return (
       (person === null || facts.people.includes(person)) && (team ?? facts.team) === facts.team

@@ -9,6 +9,7 @@ import type { Site } from './site.ts';
 export interface Report {
   readonly version: number;
   readonly status: string;
+  readonly left?: true | undefined;
 }
 
 type Frame =
@@ -41,9 +42,9 @@ export class PageReader implements Reader {
     this.#node = this.#node === 0 ? 1 : 0;
     const page = await this.#site.page(this.#cursor, this.#query, this.#node);
     assert.ok(page.changes.length <= this.#query.limit && !page.isReset);
-    for (const { context, version, status } of page.changes) {
+    for (const { context, version, status, hasLeft } of page.changes) {
       assert.ok(context.startsWith(this.#query.prefix), context);
-      this.copy.set(plainId(context), { version, status });
+      this.copy.set(plainId(context), { version, status, left: hasLeft });
     }
     this.#cursor = page.cursor;
   }
@@ -68,7 +69,7 @@ export class StreamReader implements Reader, Sink {
       const frame = JSON.parse(json) as Frame;
       if (frame.type === 'cursor') [this.cursor, this.hasMore] = [frame.cursor, frame.has_more];
       if (frame.type === 'changed')
-        this.copy.set(frame.id, { version: frame.version, status: frame.status });
+        this.copy.set(frame.id, { version: frame.version, status: frame.status, left: frame.left });
     }
   }
 

@@ -102,7 +102,7 @@ export function eraseAuthor(tx: Transaction, command: CommandOf<'erase_author'>)
   for (const seq of seqs) {
     if (holds(erasedSeqs(tx.rows, context), seq)) continue;
     const reply = tx.run({ type: 'edit', context, ...removalOf(seq), erase: true });
-    if (!reply.ok) return answer(reply);
+    if (!reply.ok) return answer(asOf(before, reply));
   }
   const isDone = isLast && (readAuthor(tx.rows, context, person)?.lastVersion ?? 0) <= readVersion;
   if (isDone && !canErase(tx.target())) return refuse('erasures_pending');
@@ -121,6 +121,11 @@ function noteLeftovers(tx: Transaction, command: CommandOf<'erase_author'>, isDo
   if (hasLeftovers === undefined) return;
   const hasTraces = isDone && leavesTraces(tx.target(), readAuthor(tx.rows, context, person));
   if (hasLeftovers || hasTraces) tx.add({ writes: leftoversWrites(tx.rows, context, person) });
+}
+
+/** A refusal also drops the earlier steps, so rows must be restored for the stored header. */
+function asOf({ erasedVersion }: ContextHeader, refusal: Extract<Reply, { ok: false }>): Reply {
+  return refusal.code === 'rows_needed' ? { ...refusal, erasedVersion } : refusal;
 }
 
 function progress(isDone: boolean): Reply {
