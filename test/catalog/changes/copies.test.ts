@@ -106,6 +106,8 @@ class Story {
   readonly #site: Site;
   readonly #streams: Streams;
   readonly #facts = new Map<string, Facts>();
+  /** Each is a person and an id, of any of its lives. */
+  readonly #speakers = new Set<string>();
   readonly #followers: Follower[] = [];
 
   constructor(site: Site, streams: Streams) {
@@ -164,6 +166,7 @@ class Story {
       if (this.#site.run(id, command) !== 'ok') continue;
       const facts = (command.type !== 'purge' && this.#facts.get(id)) || { people: [], team: null };
       if (given.does === 'say') facts.people.push(given.person);
+      if (given.does === 'say') this.#speakers.add(`${given.person} ${id}`);
       if (given.does === 'label') facts.team = given.team;
       this.#facts.set(id, facts);
       const isChanged = before !== JSON.stringify([this.#reportOf(id), facts]);
@@ -212,9 +215,12 @@ class Story {
     return isVisible(header) ? `${header.status} ${header.version}` : 'purged';
   }
 
-  /** A feed with a person reports all that she loses, whatever its metadata was. */
+  /** A feed with a person reports all that she has lost lately, whatever its metadata was. */
   #mayShow(id: string, wanted: Filter): boolean {
-    return this.#passes(id, wanted.person === null ? wanted : { ...wanted, team: null });
+    const hasHad = this.#speakers.has(`${wanted.person} ${id}`);
+    return hasHad
+      ? this.#passes(id, { ...wanted, person: null, team: null })
+      : this.#passes(id, wanted);
   }
 
   #passes(id: string, { tenant, prefix, person, team }: Filter): boolean {
