@@ -14,18 +14,24 @@ export const TRANSCRIPTS = {
   rows: `fastpaca_labels l JOIN messages m USING (context_id) WHERE (m.replaced_at_version IS NULL OR ${IS_BRANCH}) AND ${IS_FILLED}`,
 };
 
+/** The view as it was created. call-authors.ts adds a column. */
+export const CALLS = {
+  columns: `k.called_at AS at, k.day, ${LABELS}, k.provider, k.model,
+  k.input_tokens, k.cached_tokens, k.cache_write_tokens, k.cache_write_1h_tokens, k.output_tokens,
+  k.usd, k.status, k.error, k.first_token_ms, k.duration_ms,
+  (k.error->>'status')::integer AS error_status, k.error->>'code' AS error_code,
+  k.refused, k.unmeasured, k.service_tier, k.call_id, k.last_seq`,
+  rows: `fastpaca_calls k LEFT JOIN fastpaca_labels l USING (context_id) WHERE ${IS_FILLED}`,
+};
+
 export const LABELLED_VIEWS = `
 CREATE VIEW context_labels AS
 SELECT context_id, tenant, app, user_id, session_id, plain_id FROM fastpaca_labels WHERE ${IS_FILLED};
 COMMENT ON VIEW context_labels IS 'Whose each context is, by its id and its current metadata';
 
 CREATE VIEW calls AS
-SELECT k.called_at AS at, k.day, ${LABELS}, k.provider, k.model,
-  k.input_tokens, k.cached_tokens, k.cache_write_tokens, k.cache_write_1h_tokens, k.output_tokens,
-  k.usd, k.status, k.error, k.first_token_ms, k.duration_ms,
-  (k.error->>'status')::integer AS error_status, k.error->>'code' AS error_code,
-  k.refused, k.unmeasured, k.service_tier, k.call_id, k.last_seq
-FROM fastpaca_calls k LEFT JOIN fastpaca_labels l USING (context_id) WHERE ${IS_FILLED};
+SELECT ${CALLS.columns}
+FROM ${CALLS.rows};
 COMMENT ON VIEW calls IS 'Model calls of contexts, failed ones too';
 COMMENT ON COLUMN calls.day IS 'In UTC';
 COMMENT ON COLUMN calls.usd IS 'As the API said when the call was archived. NULL if it is unknown';
