@@ -3,8 +3,10 @@
  * Turns of one conversation run one at a time, so it first waits for an answer that is being
  * written. If a plan cannot be stored, it reads the log and plans again.
  */
+import { ApiError } from '../../base/errors.ts';
 import { stringFrom } from '../../base/json.ts';
 import { pause } from '../../base/pause.ts';
+import { quotedId } from '../../contexts/index.ts';
 import { contextNotFound } from '../../queries/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
@@ -90,9 +92,9 @@ export async function* findNamed(running: RunningCall, context: string): Finding
 /** Null if the context is still to be created. */
 async function readInfo(call: ModelCall, conversation: StoredConversation) {
   const info = await conversation.info();
-  const isMissing =
-    info === null ? call.destination.kind === 'stored' : belongsToAnother(info, call);
-  if (isMissing) throw contextNotFound(conversation.context);
+  if (info === null && call.destination.kind === 'stored')
+    throw contextNotFound(conversation.context);
+  if (info !== null && !call.isShared) assertOwn(conversation.context, info, call);
   return info;
 }
 
@@ -132,9 +134,18 @@ async function waitForAnswer(
   }
 }
 
-/** Whether the context has another application or user than the call, and is not shared. */
-function belongsToAnother({ metadata }: ContextInfo, { owner, isShared }: ModelCall): boolean {
-  const differs = (name: string) =>
-    name in owner && !['', owner[name]].includes(stringFrom(metadata[name] ?? ''));
-  return !isShared && (differs('app') || differs('user_id'));
+/** Throws ApiError context_not_found if the context has another application or user than the call. */
+function assertOwn(context: string, { metadata, retained }: ContextInfo, { owner }: ModelCall) {
+  const differs = (name: string, stored: unknown) =>
+    name in owner && !['', owner[name]].includes(stringFrom(stored ?? ''));
+  const refusal = (reason: string) =>
+    new ApiError('context_not_found', `The context ${quotedId(context)} ${reason}`);
+  if (differs('app', metadata['app']))
+    throw refusal("belongs to another application. Use that application's URL.");
+  // A fork has the metadata of its source, and may have another owner.
+  if (differs('user_id', retained?.['user_id'] ?? metadata['user_id'])) {
+    throw refusal(
+      "was begun by another user. To share it, call its own URL without Fastpaca-User, and name each speaker by a JWT or the request's field user. See docs/rooms.md.",
+    );
+  }
 }
