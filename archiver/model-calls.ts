@@ -55,7 +55,7 @@ COMMENT ON COLUMN model_calls.charged_usd IS 'As the upstream of the gateway sai
 /** The columns that a later report with the same id replaces. */
 const REPORTED =
   'model, step, input_tokens, cached_tokens, cache_write_tokens, output_tokens, call_id, provider, service_tier, cache_write_1h_tokens, unmeasured, charged_usd';
-const WITH_RESULT = `${REPORTED}, usd, refused, status, error, first_token_ms, duration_ms`;
+const WITH_RESULT = `${REPORTED}, usd, refused, status, error, first_token_ms, duration_ms, author_seq`;
 const PLACE = 'context_id, version, ordinal, called_at, last_seq';
 
 /**
@@ -157,6 +157,7 @@ export function callRow(call: PricedCall): object {
     refused: isRefused(usage),
     charged_usd: charge === undefined ? null : charge / NANOS_PER_USD,
     usd: call.usd,
+    author_seq: usage.authorSeq,
     ...shown,
     error: shown?.error && { ...shown.error, code: storableText(result?.error?.code) },
   };

@@ -50,10 +50,6 @@ function roomOf(id: string) {
   };
 }
 
-/** As the previous release has written them. */
-const dropMarksOfReceipts = () =>
-  postgres.query(`UPDATE messages SET metadata = metadata #- '{fastpaca_answer,isAsker}'`);
-
 test("the manual's query sums a room by person, until an erasure removes the name", async () => {
   const room = roomOf('general');
   for (const [i, person] of ['ada', 'eve', 'eve', ''].entries())
@@ -79,37 +75,22 @@ test('a call keeps its author while others append, with or without the whole win
   interrupted();
   await room.chat('bob', [user('Q2')]);
   await room.hasAuthors('ada', 'bob');
-  // A call that was not sent the whole window is recorded at its answer.
-  await postgres.query(
-    `UPDATE fastpaca_calls SET last_seq = last_seq + 2 WHERE context_id = 'busy'`,
-  );
-  await room.hasAuthors('ada', 'bob');
 });
 
-test("a regeneration is never the asker's, unless she has made it", async () => {
+test("a regeneration is its caller's", async () => {
   const room = roomOf('again');
   const history = [user('Q1'), assistant('A1'), user('Q2')];
   model.next.push((seen) => say(seen, 'A1'));
-  await room.chat('ada', [user('Q1')]);
-  for (const person of ['ada', 'bob', '', 'ada']) await room.chat(person, history);
-  await room.hasAuthors('ada', 'ada', null, null, 'ada');
-  await dropMarksOfReceipts();
-  await room.hasAuthors('ada', 'ada', null, null, null);
+  await room.chat('bob', [user('Q1')]);
+  for (const person of ['ada', 'bob', '', 'cyd']) await room.chat(person, history);
+  // Cyd has written nothing.
+  await room.hasAuthors('bob', 'ada', 'bob', null, null);
 });
 
-test("a call for an appended question is the asker's only if it names her", async () => {
-  for (const person of ['ada', 'bob', '']) {
-    const room = roomOf(`appended-${person}`);
-    await room.ask('ada');
-    await room.chat(person, [user('Q')]);
-    await room.hasAuthors(person === 'ada' ? 'ada' : null);
-  }
-});
-
-test('failed calls and titles have no author, and a broken answer has its own', async () => {
+test('titles, failed calls and broken answers have their authors', async () => {
   const room = roomOf('failing');
   await room.chat('ada', [user('Q1')]);
-  await room.chat('bob', [user('A title?')], { headers: { 'fastpaca-task': 'title' } });
+  await room.chat('ada', [user('A title?')], { headers: { 'fastpaca-task': 'title' } });
   model.next.push((seen) => json(seen, { error: { message: 'Bad.' } }, 400));
   await room.chat('bob', [user('Q2')]);
   model.next.push((seen) => {
@@ -118,49 +99,19 @@ test('failed calls and titles have no author, and a broken answer has its own', 
   });
   await room.chat('cyd', [user('Q3')], { stream: true });
   await room.chat('ada', [user('Q4')]);
-  await room.hasAuthors('ada', null, null, 'cyd', 'ada');
+  await room.hasAuthors('ada', 'ada', 'bob', 'cyd', 'ada');
 });
 
-test('each step of a tool loop has its author', async () => {
-  const room = roomOf('loop');
-  const tool_calls = [{ id: 'c', type: 'function', function: { name: 'f', arguments: '{}' } }];
-  const message = { role: 'assistant', content: null, tool_calls };
-  await room.chat('ada', [user('Q1')]);
-  model.next.push((seen) => json(seen, { choices: [{ index: 0, message }] }));
-  await room.chat('bob', [user('Q2')]);
-  await room.chat('bob', [{ role: 'tool', tool_call_id: 'c', content: 'done' }]);
-  await room.hasAuthors('ada', 'bob', 'bob');
+test('a reported call has the person of its report, whenever that comes', async () => {
+  const room = roomOf('reports');
+  const version = await room.ask('ada');
+  await room.ask('bob');
+  await room.report('bob');
+  await room.answer('');
+  await room.report('');
+  await room.report('ada', version);
+  await room.hasAuthors('bob', null, 'ada');
 });
-
-/**
- * In a step, `ada?` asks, `ada!` appends an answer, `ada$` reports a call, and `ada@` reports it with
- * the version of her last question.
- */
-const REPORTS: [name: string, steps: string, authors: (string | null)[]][] = [
-  ['after their answers', 'ada? ada! ada$ bob? bob! bob$', ['ada', 'bob']],
-  ['with their versions', 'ada? ada! bob? bob! ada@ bob@', ['ada', 'bob']],
-  ['as the steps of one answer', 'ada? ada! ada@ bob? bob! bob@ bob@', ['ada', 'bob', 'bob']],
-  ['before their answers', 'ada? ada$ ada! bob? bob$ bob! bob? bob$ bob!', ['ada', null, 'bob']],
-  ['after the next question', 'ada? ada! bob? ada$ bob! cyd? bob$ cyd! cyd$', [null, null, null]],
-  ['after the next answer', 'ada? ada! bob? bob! ada$ bob$', [null, null]],
-  ['for two who wait', 'bob? ada? bob$ ada$ ada! bob!', [null, null]],
-  ['without an answer', 'ada? ada$ bob? bob! bob$', [null, null]],
-  ['for a title', 'ada? ada! ada$ bob$', [null, null]],
-  ['by a backend that names nobody', 'ada? ada! ada$ bob? ! $', ['ada', null]],
-];
-for (const [index, [name, steps, authors]] of REPORTS.entries()) {
-  test(`calls that are reported ${name} have their own author or none`, async () => {
-    const room = roomOf(`reports-${index}`);
-    const versions = new Map<string, number>();
-    for (const step of steps.split(' ')) {
-      const person = step.slice(0, -1);
-      if (step.endsWith('?')) versions.set(person, await room.ask(person));
-      else if (step.endsWith('!')) await room.answer(person);
-      else await room.report(person, step.endsWith('@') ? versions.get(person) : undefined);
-    }
-    await room.hasAuthors(...authors);
-  });
-}
 
 test("a tenant's role gets the column, and only a query that uses it reads messages", async () => {
   const script = join(ROOT, 'deploy/postgres/fastpaca-tenant.sql');

@@ -24,6 +24,7 @@ import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
 import { withPeople } from './people/note-people.ts';
 import { withDepartures } from './people/note-departures.ts';
+import { callerIn } from '../records/people/callers.ts';
 import { departuresWrite } from '../records/people/departures.ts';
 import { isFenced, setFence } from '../records/people/fences.ts';
 import { copy } from './fork.ts';
@@ -208,7 +209,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (command.type === 'draft_end') return endDraft(target, command);
   if (command.type === 'tombstone') return tombstone(target);
   if (command.type === 'undelete') return undelete(target);
-  if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, command);
+  if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, commandFormat >= ROOM_FORMAT ? { ...command, ...callerIn(target, command.origin) } : command);
   // A call aside stores no message, so a deleted context may still renew it.
   if (header.status !== 'active' && command.type === 'draft_add' && listAside(rows, context).includes(command.draft)) return addToDraft(target, command);
   if (header.status !== 'active') return refuse('context_tombstoned');

@@ -18,6 +18,7 @@ import {
   FACTS_FORMAT,
   isVisible,
   POSITION_FORMAT,
+  ROOM_FORMAT,
   type ContextHeader,
 } from '../records/context-record.ts';
 import { copiesWrite } from '../records/copies.ts';
@@ -26,6 +27,7 @@ import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { ledgerWrites } from '../records/calls/ledger.ts';
 import { CostRows, resultOf, withResult } from '../records/calls/model-calls.ts';
 import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
+import { callerIn, callerOf } from '../records/people/callers.ts';
 import type { Write } from '../records/tables.ts';
 import { withAuthorsOfCopies } from './people/original-authors.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
@@ -56,7 +58,9 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
   if (refusal !== null) return answer(refusal);
   const target = tx.target();
   const { version } = target.header;
-  const draft = { ...newDraft(command, target.stampMs), call: { ...command.report, version } };
+  const caller = format >= ROOM_FORMAT && callerIn(target, command.origin);
+  const report = { ...command.report, ...caller, version };
+  const draft = { ...newDraft(command, target.stampMs), call: report };
   tx.add({ writes: [draftWrite(context, call, draft)] });
   return tx.outcome(begunReply(target));
 }
@@ -228,7 +232,7 @@ export function endCall(tx: Transaction, command: End): Outcome {
   const refusal = takeBack === null ? null : takeBackQuestion(tx, takeBack);
   if (refusal !== null) return answer(refusal);
   if (idempotency !== null) rememberKey(tx, idempotency, tx.target().header.lastSeq);
-  if (report !== null) tx.run({ type: 'model_call', context, ...report });
+  if (report !== null) tx.run({ type: 'model_call', context, ...report, ...callerOf(draft.call) });
   return tx.outcome(ENDED);
 }
 
@@ -284,7 +288,7 @@ function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
   const measured = report && resultOf(report);
   if (first === undefined || report === null || !measured) return answer(ENDED);
   const corrected = withResult(report, { ...measured, status: first.status });
-  tx.run({ type: 'model_call', context, ...corrected });
+  tx.run({ type: 'model_call', context, ...corrected, ...callerOf(recorded?.usage) });
   return tx.outcome({ ok: true, type: 'call_end', wasLost: first.status === 'lost' });
 }
 

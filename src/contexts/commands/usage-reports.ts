@@ -4,6 +4,7 @@ import type { Cost, Usage, UsageSample } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { withRules, type ContextHeader } from '../records/context-record.ts';
 import { hourTokensOf, isOfPrompt } from '../records/calls/model-calls.ts';
+import { callerOf } from '../records/people/callers.ts';
 import { isKnownCall, withCall } from '../window/costs.ts';
 import { projectView } from '../window/fit-window.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -43,7 +44,7 @@ export function reportUsage(given: Target, command: CommandOf<'usage' | 'model_c
   if ('code' in view) return answer({ ok: false, ...view });
   if (isBilled && isKnownCall(target, usage)) return answerWith(header, false);
   const outcome = isBillOnly || !isOfPrompt(usage) ? answerWith(header, false) : calibrate(target, view, withoutBilling(usage));
-  return isBilled ? withCall(outcome, target, { usage, view }) : outcome;
+  return isBilled ? withCall(outcome, target, { usage: { ...usage, ...callerOf(command) }, view }) : outcome;
 }
 
 /** Every write rewrites the header, so its copy of the report stays small. */

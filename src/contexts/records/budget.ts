@@ -87,7 +87,9 @@ const BASE_BILLING = record({
 });
 const BILLING = withOptional(BASE_BILLING, 'result', CALL_RESULT);
 /** `atMs`: time of the call, if the client gives it. */
-export const USAGE = withOptional(BASE_USAGE, 'details', withOptional(withOptional(CALL_DETAILS, 'atMs', UINT), 'billing', BILLING, 1));
+const DETAILED_USAGE = withOptional(BASE_USAGE, 'details', withOptional(withOptional(CALL_DETAILS, 'atMs', UINT), 'billing', BILLING, 1));
+/** `authorSeq`: see people/callers.ts. Only apply sets it. */
+export const USAGE = withOptional(DETAILED_USAGE, 'authorSeq', UINT, 2);
 export interface Usage extends ValueOf<typeof USAGE> {}
 
 export function sameUsage(a: Usage, b: Usage): boolean {

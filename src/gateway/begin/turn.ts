@@ -43,7 +43,7 @@ export interface OpenTurn
   readonly hasHistory: boolean;
   /** The request may go on as it came if the window is whole. */
   readonly isRequestWhole: boolean;
-  readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'isAsker' | 'history' | 'echo'>;
+  readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
   readonly key: CallKey | null;
   readonly replacer: Replacer;
   /** Of the answer before. */
@@ -122,7 +122,6 @@ export async function beginTurn(
       request: body.digest,
       key,
       isRetry: (call.isRetry && turn.key === null) || undefined,
-      isAsker: people.author === undefined ? undefined : people.author === call.from.person,
       history: plan.wholeCount ?? undefined,
       echo: ownPlaces(plan.echo, info),
     },

@@ -38,8 +38,6 @@ export interface Receipt {
   readonly key?: string | undefined;
   /** The request said that it was a retry, and had no key. */
   readonly isRetry?: true | undefined;
-  /** Whether the caller is the author of the stored question that the request had answered again. SQL reads it. */
-  readonly isAsker?: boolean | undefined;
   /** The number of messages in the request, if it had the whole history. */
   readonly history?: number | undefined;
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */

@@ -143,7 +143,8 @@ function assertOwn(context: string, { metadata, retained }: ContextInfo, { owner
   if (differs('app', metadata['app']))
     throw refusal("belongs to another application. Use that application's URL.");
   // A fork has the metadata of its source, and may have another owner.
-  if (differs('user_id', retained?.['user_id'] ?? metadata['user_id'])) {
+  const isHers = retained?.['user_id'] === owner['user_id'];
+  if (!isHers && differs('user_id', metadata['user_id'])) {
     throw refusal(
       "was begun by another user. To share it, call its own URL without Fastpaca-User, and name each speaker by a JWT or the request's field user. See docs/rooms.md.",
     );
