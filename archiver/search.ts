@@ -13,6 +13,7 @@ import { grantToWriters, WRITES_FACTS } from './facts/schema.ts';
 import type { ArchiveOptions } from './options.ts';
 import { StaleProof } from './positions/ports.ts';
 import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText, type Queryable } from './postgres.ts';
+import { sqlScopeOf, type SearchScope, type SqlScope } from './search-scope.ts';
 
 /** Characters of a message that are indexed. */
 const TEXT_MAX = 20_000;
@@ -192,14 +193,12 @@ SELECT FROM place`;
 
 /** Indexed messages of a prefix that a search reads one by one. With more, the planner chooses. */
 export const SCANNED_MAX = 20_000;
-/** Postgres 14 derives a range of keys from LIKE, but not from starts_with. */
-const beginning = (prefix: string): string => `regexp_replace(${prefix}, '[\\\\%_]', '\\\\\\&', 'g') || '%'`;
-const IS_LARGE_PREFIX = `SELECT FROM message_words WHERE context_id LIKE ${beginning('$1')} ORDER BY context_id OFFSET ${SCANNED_MAX} LIMIT 1`;
 const ALL_ROWS = 'message_words w JOIN messages m ON m.context_id = w.context_id AND m.seq = w.seq JOIN contexts c ON c.id = m.context_id';
 /** OFFSET 0 fixes the plan: the index of words and hash joins would read the rows of all other users. */
-const PREFIX_ROWS = `(SELECT * FROM message_words WHERE context_id LIKE ${beginning('$9')} ORDER BY context_id OFFSET 0) AS w
+const scopeRows = ({ words }: SqlScope): string => `(${words('$9')} OFFSET 0) AS w
       CROSS JOIN LATERAL (SELECT * FROM messages WHERE context_id = w.context_id AND seq = w.seq OFFSET 0) AS m
       CROSS JOIN LATERAL (SELECT * FROM contexts WHERE id = m.context_id OFFSET 0) AS c`;
+const isLarge = ({ words }: SqlScope): string => `SELECT FROM (${words('$1')}) AS own OFFSET ${SCANNED_MAX} LIMIT 1`;
 
 const SNIPPET_BEFORE = 60;
 const SNIPPET_LENGTH = 200;
@@ -209,7 +208,7 @@ const HAS_FIELD_OR_APP = `${HAS_FIELD} OR f.key = '${APP_FIELD}' AND fastpaca_st
           AND f.value = (SELECT app FROM fastpaca_labels WHERE context_id = c.id)`;
 /** A cursor needs the exact score, which a server with a lower setting prints rounded. The setting ends with the statement. */
 const EXACT_FLOATS = `set_config('extra_float_digits', '3', true) IS NOT NULL`;
-const find = (hasMetadata: string, rows = ALL_ROWS): string => `
+const find = (scope: SqlScope, hasMetadata: string, rows = ALL_ROWS): string => `
 SELECT context_id AS context, seq::float8 AS seq, score, round(extract(epoch FROM inserted_at) * 1000)::float8 AS "insertedAt",
   json_build_object('editedAt', round(extract(epoch FROM edited_at) * 1000), 'createdAt', round(extract(epoch FROM created_at) * 1000), 'incarnation', incarnation) AS origin,
   coalesce(fastpaca_unescaped(content), '') AS snippet
@@ -219,7 +218,7 @@ FROM (
     FROM ${rows}
     WHERE w.words @@ fastpaca_query($1) AND c.status <> 'purged'
       AND (m.replaced_at_version IS NULL OR (SELECT ${IS_BRANCH} FROM fastpaca_labels l WHERE l.context_id = m.context_id))
-      AND w.context_id LIKE ${beginning('$9')} AND w.context_id >= coalesce(nullif($9, ''), ' ')
+      AND ${scope.has('w.context_id', '$9')}
       AND ($10::float8 IS NULL OR m.inserted_at >= to_timestamp($10 / 1000.0)) AND ($11::float8 IS NULL OR m.inserted_at < to_timestamp($11 / 1000.0))
       AND ${hasMetadata}
   ) AS page
@@ -231,12 +230,10 @@ FROM (
  * Postgres has no statistics of words (statistics.ts), so a search chooses its plan. The planner expects few contexts from the
  * bare NOT EXISTS and starts with them; below an OR it expects half of them, and starts with the index of words.
  */
-function plansFor(hasField: string) {
+function plansFor(hasField: string, scope: SqlScope) {
   const hasMetadata = `NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value) WHERE (${hasField}) IS NOT TRUE)`;
-  return { byContexts: find(hasMetadata), byWords: find(`(cardinality($2::text[]) = 0 OR ${hasMetadata})`), inPrefix: find(hasMetadata, PREFIX_ROWS) };
+  return { byContexts: find(scope, hasMetadata), byWords: find(scope, `(cardinality($2::text[]) = 0 OR ${hasMetadata})`), inScope: find(scope, hasMetadata, scopeRows(scope)) };
 }
-const PLANS = plansFor(HAS_FIELD);
-const PLANS_WITH_APP = plansFor(HAS_FIELD_OR_APP);
 const SAMPLE_BYTES = 2 * 1024 * 1024;
 /** More than the sample has; the limit keeps the planner from compiling the statement. */
 const SAMPLE_ROWS = 40_000;
@@ -268,11 +265,9 @@ export interface ArchivedHit extends SearchHit {
 /** Whether the nodes still have all these hits. */
 export type ConfirmHits = (hits: readonly ArchivedHit[]) => Promise<boolean>;
 
-export interface SearchQuery {
+export interface SearchQuery extends SearchScope {
   /** Each must occur. */
   readonly phrases: readonly string[];
-  /** Of stored ids; '': the contexts without a tenant, whose ids begin at a space or above. */
-  readonly prefix: string;
   /** Top-level metadata of the context. */
   readonly metadata: readonly (readonly [key: string, value: string])[];
   /** Of `insertedAt`, without `until` itself; null: no bound. */
@@ -321,17 +316,19 @@ export class ArchiveSearch {
     return hits.map(({ origin: _origin, ...hit }) => ({ ...hit, snippet: snippetOf(hit.snippet, query.phrases) }));
   }
 
-  private async findArchived({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<{ hits: readonly ArchivedHit[]; isUpToDate: boolean }> {
+  private async findArchived({ phrases, prefix, patterns, metadata, range, after, limit }: SearchQuery): Promise<{ hits: readonly ArchivedHit[]; isUpToDate: boolean }> {
     if (!this.breaker.enter()) throw new ApiError('archive_unavailable', NO_ANSWER);
     try {
       const isUpToDate = await this.isUpToDate();
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
-      const isFiltered = prefix !== '' || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
-      const isSmall = prefix !== '' && (await this.pool.query(IS_LARGE_PREFIX, [prefix])).rows.length === 0;
+      const scope = sqlScopeOf({ prefix, patterns });
+      const isScoped = prefix !== '' || patterns !== undefined;
+      const isFiltered = isScoped || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
+      const isSmall = isScoped && (await this.pool.query(isLarge(scope), [scope.value])).rows.length === 0;
       const isCommon = isFiltered && !isSmall && (await this.pool.query(IS_COMMON, [phrases])).rows.length > 0;
-      const plans = metadata.some(([key]) => key === APP_FIELD) ? PLANS_WITH_APP : PLANS;
+      const plans = plansFor(metadata.some(([key]) => key === APP_FIELD) ? HAS_FIELD_OR_APP : HAS_FIELD, scope);
       const planned = isCommon ? plans.byContexts : plans.byWords;
-      const { rows } = await this.pool.query<ArchivedHit>(isSmall ? plans.inPrefix : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
+      const { rows } = await this.pool.query<ArchivedHit>(isSmall ? plans.inScope : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, scope.value, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
       return { hits: rows, isUpToDate };
     } catch (error) {

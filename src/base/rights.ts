@@ -41,7 +41,7 @@ export function coversPattern(holder: Covering, pattern: string): boolean {
   return holder.contexts.some((own) => own.endsWith('*') && prefix.startsWith(own.slice(0, -1)));
 }
 
-/** The holder's contexts that begin with `asked`, each once. A listing takes one prefix, and no ids. */
+/** The holder's contexts that begin with `asked`, each once. */
 export function scopeWithin(holder: Covering, asked: string): Record<'prefixes' | 'ids', string[]> {
   if (coversPattern(holder, `${asked}*`)) return { prefixes: [asked], ids: [] };
   const all = [...new Set(holder.contexts)];

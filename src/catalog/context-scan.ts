@@ -1,14 +1,15 @@
 /**
  * Finds the contexts of a page in groups on this node. In id order it reads a few rows of each group, and more only of those that
  * run out. For the orders by time, see time-order.ts.
- * Contexts outside the prefix may be another user's: they are neither read nor counted.
+ * Contexts outside the scope may be another user's: they are neither read nor counted.
  */
-import { alternativesOf, decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type TermRow } from '../contexts/index.ts';
+import { alternativesOf, decodeListedHeader, decodeTerm, lastMessageAt, type ListedHeader, type TermRow } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
-import type { IdRange, Storage } from '../storage/index.ts';
-import { compareIds, type Position, type ListSelection } from '../queries/index.ts';
+import type { Storage } from '../storage/index.ts';
+import { compareIds, isInScope, isWholeTenant, type IdScope, type Position, type ListSelection } from '../queries/index.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { slices } from '../base/time-slices.ts';
+import { readScope, type ScopeRange } from './scope-ranges.ts';
 
 /** Rows read for one page: if a filter matches few of them, the page ends early. */
 const SCAN_ROWS_MAX = 10_000;
@@ -49,14 +50,14 @@ interface GroupScan {
 
 /** The first contexts of the query after `query.after`, in id order. */
 export async function findById(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
-  const { after, limit, prefix, terms, client = '' } = query;
+  const { after, limit, terms, client = '' } = query;
   const first = Math.min(READ_ROWS_MAX, Math.ceil((limit * 1.5) / groups.length) + 2);
   const scans: GroupScan[] = [];
   await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
     if (slices.isOver) await slices.next(client);
     let own = terms.length === 0 ? null : GroupTerms.read(rows, group, terms);
-    // Pages end differently for each term, which would show which is rarer outside the prefix.
-    if (own !== null && terms.length > 1 && plainId(prefix) !== '') own = (await own.rarestWithin(prefix, READ_ROWS_MAX)).match;
+    // Pages end differently for each term, which would show which is rarer outside the scope.
+    if (own !== null && terms.length > 1 && !isWholeTenant(query)) own = (await own.rarestWithin(query, READ_ROWS_MAX)).match;
     scans.push({ group, terms: own, found: [], after: after?.id ?? null, limit: first, isEnded: own === null && terms.length > 0 });
   });
   const compare = (a: string, b: string): number => (query.descending ? compareIds(b, a) : compareIds(a, b));
@@ -80,11 +81,12 @@ export async function findById(rows: ListedRows, groups: readonly number[], quer
   }
 }
 
-async function readMore(rows: ListedRows, scan: GroupScan, { prefix, descending, status }: ScanQuery): Promise<void> {
+async function readMore(rows: ListedRows, scan: GroupScan, query: ScanQuery): Promise<void> {
+  const { descending, status } = query;
   const { group, terms, after, limit } = scan;
-  const range = { ...(after === null ? {} : { after }), prefix, descending, limit };
+  const range = { ...(after === null ? {} : { after }), scope: query, descending, limit };
   if (terms === null) {
-    const read = await rows.contexts(group, range);
+    const read = await headersIn(rows, group, range);
     scan.found = read.map(({ context, header }) => ({ id: context, isListed: hasStatus(decoded(decodeListedHeader(header)), status) }));
   } else {
     const ids = await terms.contexts(range);
@@ -96,17 +98,26 @@ async function readMore(rows: ListedRows, scan: GroupScan, { prefix, descending,
   scan.limit = Math.min(READ_ROWS_MAX, limit * 4);
 }
 
+/** The contexts of a group in a range, with their headers. */
+export function headersIn(rows: ListedRows, group: number, range: ScopeRange): Promise<readonly { readonly context: string; readonly header: Uint8Array }[]> {
+  const get = (context: string) => {
+    const header = rows.get(group, 'header', context, '');
+    return header && { context, header };
+  };
+  return readScope({ group, get, scan: (ids) => rows.contexts(group, ids) }, range);
+}
+
 /** Contexts, with their headers where those were read already. Purged and missing ones may be among them. */
 export type Candidates = readonly { readonly context: string; readonly header?: Uint8Array }[];
 
-/** All contexts of a group with the prefix and the terms, some at a time. */
-export async function* contextsWithin(rows: ListedRows, group: number, { prefix, terms }: Pick<ListSelection, 'prefix' | 'terms'>, after?: string): AsyncGenerator<Candidates> {
+/** All contexts of a group that are in the scope and have the terms, some at a time. */
+export async function* contextsWithin(rows: ListedRows, group: number, { terms, ...scope }: IdScope & Pick<ListSelection, 'terms'>, after?: string): AsyncGenerator<Candidates> {
   let match = GroupTerms.read(rows, group, terms);
   if (match === null && terms.length > 0) return;
-  if (match !== null && terms.length > 1 && plainId(prefix) !== '') ({ match } = await match.rarestWithin(prefix, MATCHING_ROWS));
+  if (match !== null && terms.length > 1 && !isWholeTenant(scope)) ({ match } = await match.rarestWithin(scope, MATCHING_ROWS));
   for (let from: { after?: string } = after === undefined ? {} : { after }; ; ) {
-    const range = { ...from, prefix, limit: MATCHING_ROWS };
-    const read: Candidates = match === null ? await rows.contexts(group, range) : (await match.contexts(range)).map((context) => ({ context }));
+    const range = { ...from, scope, limit: MATCHING_ROWS };
+    const read: Candidates = match === null ? await headersIn(rows, group, range) : (await match.contexts(range)).map((context) => ({ context }));
     yield read.filter(({ context }) => match?.hasOthers(context) !== false);
     const last = read[MATCHING_ROWS - 1];
     if (last === undefined) return;
@@ -157,20 +168,28 @@ export class GroupTerms {
   }
 
   /** Those in a range of ids, in order. */
-  async contexts({ after, prefix, descending = false, limit }: IdRange & { readonly prefix: string }): Promise<readonly string[]> {
+  async contexts(range: ScopeRange): Promise<readonly string[]> {
+    const { after, scope, descending = false, limit } = range;
     const compare = (a: string, b: string): number => (descending ? compareIds(b, a) : compareIds(a, b));
     const found = new Set<string>();
     for (const { contexts, term } of this.rarest.alternatives) {
-      const ids = contexts?.filter((id) => id.startsWith(prefix) && (after === undefined || compare(id, after) > 0));
-      for (const id of ids ?? (await this.rows.contextsOfTerm(this.group, term, { ...(after === undefined ? {} : { after }), prefix, descending, limit }))) found.add(id);
+      const ids = contexts?.filter((id) => isInScope(scope, id) && (after === undefined || compare(id, after) > 0));
+      for (const id of ids ?? (await this.unpacked(term, range))) found.add(id);
     }
     return [...found].sort(compare).slice(0, limit);
   }
 
-  /** The same terms by the one that is rarest within a prefix, and up to `max` of its contexts there. */
-  async rarestWithin(prefix: string, max: number): Promise<{ match: GroupTerms; ids: readonly string[] }> {
-    const range = { prefix, descending: false };
-    if (plainId(prefix) === '' || this.others.length === 0) return { match: this, ids: await this.contexts({ ...range, limit: max }) };
+  /** For a term with a row for each of its contexts. */
+  private unpacked(term: string, range: ScopeRange): Promise<readonly string[]> {
+    const { rows, group } = this;
+    const get = (id: string) => (rows.get(group, 'metadata', term, id) === undefined ? undefined : id);
+    return readScope({ group, get, scan: (ids) => rows.contextsOfTerm(group, term, ids) }, range);
+  }
+
+  /** The same terms by the one that is rarest within a scope, and up to `max` of its contexts there. */
+  async rarestWithin(scope: IdScope, max: number): Promise<{ match: GroupTerms; ids: readonly string[] }> {
+    const range = { scope, descending: false };
+    if (isWholeTenant(scope) || this.others.length === 0) return { match: this, ids: await this.contexts({ ...range, limit: max }) };
     const terms = [this.rarest, ...this.others].sort((a, b) => compareIds(a.term, b.term));
     const matches = terms.map((first) => new GroupTerms(this.rows, this.group, [first, ...terms.filter((term) => term !== first)]));
     // Growing reads of all terms, so that a common one costs little more than the rarest.

@@ -164,7 +164,7 @@ export class Listing {
   }
 }
 
-/** Query that a cursor belongs to. */
+/** Query that a cursor belongs to. A position also holds for other patterns. */
 function queryOf({ prefix, status, terms, order, descending }: ListSelection): unknown {
   return [prefix, status, terms, order, descending];
 }

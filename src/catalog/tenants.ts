@@ -298,7 +298,7 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
             id: context,
             matches: decoded(decodeListedHeader(header)).status !== 'purged',
           }))
-        : (await index.contexts(range)).map((id) => ({
+        : (await index.contexts({ ...range, scope: { prefix } })).map((id) => ({
             id,
             matches: hasTerms(rowsOf(rows, group), id, terms),
           }));

@@ -2,14 +2,21 @@
  * Finds the contexts of a page by time in groups on this node. Each group walks the index of the
  * tenant or application. It sorts its matching contexts instead if they are few, if the walk has
  * passed over too many others, or while it has no index. Both ways give the same page, so no answer
- * depends on contexts outside the prefix.
+ * depends on contexts outside the scope.
  */
 import { decoded } from '../base/codec.ts';
 import { slices } from '../base/time-slices.ts';
 import { decodeListedHeader, plainId, storedId, tenantOf } from '../contexts/index.ts';
-import { contextsWithin, GroupTerms, hasStatus, listedHeaderOf, timeOf } from './context-scan.ts';
+import {
+  contextsWithin,
+  GroupTerms,
+  hasStatus,
+  headersIn,
+  listedHeaderOf,
+  timeOf,
+} from './context-scan.ts';
 import type { Candidates, Found, ListedRows, ScanQuery } from './context-scan.ts';
-import { comparePositions, type Position } from '../queries/index.ts';
+import { comparePositions, isInScope, isWholeTenant, type Position } from '../queries/index.ts';
 import type { GroupIndex } from './indexes/group-index.ts';
 import type { IndexReader } from './indexes/indexes.ts';
 import {
@@ -58,7 +65,7 @@ export async function findByTime(
 }
 
 class TimeSearch {
-  /** Prefix and terms select exactly one list of the index. */
+  /** Ids and terms select exactly one list of the index. */
   readonly isWholeList: boolean;
   readonly #sources: Sources;
   readonly #query: TimeQuery;
@@ -67,11 +74,11 @@ class TimeSearch {
   readonly #client: string;
 
   constructor(sources: Sources, query: TimeQuery, firstRows: number) {
-    const { prefix, terms, status } = query;
+    const { terms, status } = query;
     const isDeleted = status === 'tombstoned';
     const [app] = isDeleted ? [] : terms.flatMap((term) => scopeOfTerm(term) ?? []);
     this.#scope = app ?? (isDeleted ? SCOPES.deleted : SCOPES.all);
-    this.isWholeList = plainId(prefix) === '' && terms.length === (app === undefined ? 0 : 1);
+    this.isWholeList = isWholeTenant(query) && terms.length === (app === undefined ? 0 : 1);
     this.#sources = sources;
     this.#query = query;
     this.#client = query.client ?? '';
@@ -81,15 +88,15 @@ class TimeSearch {
   /** The group's matching contexts in order: all, or more than a page. */
   async *positions(group: number, current?: GroupIndex): AsyncGenerator<Position> {
     const { rows, indexes } = this.#sources;
-    const { prefix, terms, after } = this.#query;
+    const { terms, after } = this.#query;
     if (this.isWholeList) return yield* this.#ofMany(group, current, null);
     if (slices.isOver) await slices.next(this.#client);
     const match = GroupTerms.read(rows, group, terms);
     if (match === null && terms.length > 0) return;
     const some: Candidates =
       match === null
-        ? await rows.contexts(group, { prefix, limit: FEW })
-        : (await match.rarestWithin(prefix, FEW)).ids.map((context) => ({ context }));
+        ? await headersIn(rows, group, { scope: this.#query, limit: FEW })
+        : (await match.rarestWithin(this.#query, FEW)).ids.map((context) => ({ context }));
     if (some.length < FEW) {
       const matching = some.filter(({ context }) => match?.has(context) !== false);
       return yield* await this.#sort(group, [matching], after);
@@ -103,8 +110,8 @@ class TimeSearch {
     match: GroupTerms | null,
   ): AsyncGenerator<Position> {
     const { rows } = this.#sources;
-    const { prefix } = this.#query;
-    const isListed = (id: string): boolean => id.startsWith(prefix) && match?.has(id) !== false;
+    const isListed = (id: string): boolean =>
+      isInScope(this.#query, id) && match?.has(id) !== false;
     const missesMax = Math.min(MISSES_MAX, match?.count ?? MISSES_MAX);
     let { after } = this.#query;
     let misses = 0;

@@ -29,7 +29,7 @@ import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
 import { answersUnstored } from './routes/app-calls.ts';
-import { waitForFormat, type Formats } from './hooks/format-wait.ts';
+import { waitForFormat } from './hooks/format-wait.ts';
 import { keepToOwnUser } from './hooks/own-user.ts';
 import { mountGatewayRoutes, withContextInPath } from './routes/gateway-routes.ts';
 import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
@@ -50,7 +50,6 @@ export interface AppDeps extends RouteDeps {
   /** Outlines bodies for the audit trail. */
   readonly ingest?: Pick<Ingest, 'outline'>;
   readonly leaders?: Leaders;
-  readonly formats?: Formats;
   readonly traces?: OtlpTraces | null;
   /** null: plain TCP. */
   readonly tls?: NodeTls | null;

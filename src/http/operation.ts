@@ -24,6 +24,7 @@ import type { Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { JSON_TYPE } from './error-answers.ts';
 import type { Recorder } from './hooks/audit-hook.ts';
+import type { Formats } from './hooks/format-wait.ts';
 import { limitStalls, type LargeAnswers } from './hooks/memory-limits.ts';
 import type { DeclaredCall } from './hooks/rights.ts';
 import type { ARCHIVE_STATES } from './routes/schemas.ts';
@@ -187,6 +188,7 @@ export interface RouteDeps {
   readonly backups: BackupApi;
   readonly recovery: ArchiveApi;
   readonly health: HealthApi;
+  readonly formats?: Formats;
   readonly metrics: Metrics;
   readonly config: Config;
   readonly logger: Logger;

@@ -43,13 +43,17 @@ export function writeCursor(position: object, query: unknown): string {
 
 /** The position that a cursor continues after. Throws ApiError invalid_request. */
 export function readCursor<T>(cursor: string, query: unknown, isPosition: (value: unknown) => value is T, advice = 'Use the next_cursor of a page with the same filters and order, or omit it.'): T {
-  const bytes = Buffer.from(cursor, 'base64url');
-  const text = bytes.toString('utf8', 1 + CHECK_BYTES);
-  if (bytes[0] === VERSION && bytes.toString('base64url') === cursor && bytes.subarray(1, 1 + CHECK_BYTES).equals(checkOf(text, query))) {
-    const position: unknown = JSON.parse(text);
+  if (isCursorOf(cursor, query)) {
+    const position: unknown = JSON.parse(Buffer.from(cursor, 'base64url').toString('utf8', 1 + CHECK_BYTES));
     if (isPosition(position)) return position;
   }
   throw new ApiError('invalid_request', `cursor does not belong to this query. ${advice}`, { path: 'cursor' });
+}
+
+export function isCursorOf(cursor: string, query: unknown): boolean {
+  const bytes = Buffer.from(cursor, 'base64url');
+  const text = bytes.toString('utf8', 1 + CHECK_BYTES);
+  return bytes[0] === VERSION && bytes.toString('base64url') === cursor && bytes.subarray(1, 1 + CHECK_BYTES).equals(checkOf(text, query));
 }
 
 export function isPosition(value: unknown): value is Position {

@@ -1,6 +1,7 @@
 /** The vocabulary of the API's operations: queries, cursors, and the JSON of answers and errors. */
 export { withLinks, withTextsAndLinks } from './attachment-links.ts';
 export * from './cursor.ts';
+export * from './id-scope.ts';
 export * from './queries.ts';
 export {
   calibrationRatio,

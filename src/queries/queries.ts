@@ -1,6 +1,7 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
 import type { SeqRanges } from '../base/seq-ranges.ts';
 import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn, AuthoredCursor, AuthoredQuery, Share } from '../contexts/index.ts';
+import type { IdScope } from './id-scope.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
 import type { ContextInfo, OpenDraft, WindowFields } from './values.ts';
 
@@ -97,9 +98,7 @@ export interface TimeRange {
 export const LIST_ORDERS = ['id', 'created_at', 'updated_at', 'last_message_at'] as const;
 
 /** Which contexts a listing has, and in which order. */
-export interface ListSelection {
-  /** Of stored ids, so it names the tenant too; '' for all without a tenant. */
-  readonly prefix: string;
+export interface ListSelection extends IdScope {
   readonly status: ContextStatus | null;
   /** Metadata terms (metadataTerm), all of which a context must have. */
   readonly terms: readonly string[];

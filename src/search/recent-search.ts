@@ -24,7 +24,7 @@ const FIELDS_MAX = 4;
 /** Characters of a field's name, and of its value. */
 const FIELD_LENGTH_MAX = 200;
 
-export interface RecentQuery extends Pick<ListSelection, 'prefix' | 'terms'> {
+export interface RecentQuery extends Pick<ListSelection, 'prefix' | 'patterns' | 'terms'> {
   /** Words and "phrases"; null: every context matches. */
   readonly text: string | null;
   readonly target: keyof typeof CONTEXTS_MAX;
@@ -73,11 +73,18 @@ export class RecentSearch {
 
   /** Throws ApiError invalid_request for a text without words. */
   constructor(sources: Sources, query: RecentQuery, client: ClientName) {
-    const { prefix, terms, text } = query;
+    const { prefix, patterns, terms, text } = query;
     this.sources = sources;
     this.query = query;
     this.client = client;
-    this.selection = { prefix, terms, status: null, order: 'updated_at', descending: true };
+    this.selection = {
+      prefix,
+      patterns,
+      terms,
+      status: null,
+      order: 'updated_at',
+      descending: true,
+    };
     this.phrases = text === null ? [] : phrasesOf(text);
   }
 

@@ -15,7 +15,7 @@ const SEARCHES_WAITING_MAX = 64;
 const SEARCHES_WAITING_PER_CLIENT_MAX = 16;
 const PHRASES_MAX = 16;
 
-interface SearchRequest extends Pick<SearchQuery, 'prefix' | 'metadata' | 'limit' | 'range'> {
+interface SearchRequest extends Pick<SearchQuery, 'prefix' | 'patterns' | 'metadata' | 'limit' | 'range'> {
   /** Words and "phrases" as the client sent them. */
   readonly text: string;
   readonly cursor: string | null;
@@ -45,7 +45,7 @@ export class Search {
   }
 
   /** The answer's body. Throws ApiError archive_off, archive_unavailable, overloaded, and invalid_request for a wrong query. */
-  async page({ text, prefix, metadata, limit, cursor, range }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
+  async page({ text, prefix, patterns, metadata, limit, cursor, range }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
     const { archive, nodes } = this;
     if (archive === null) throw new ApiError('archive_off', 'Searches read the archive, which is off. Set FASTPACA_ARCHIVER_ENABLED and DATABASE_URL on every node, or use /v1/search/recent.');
     const phrases = phrasesOf(text);
@@ -53,7 +53,7 @@ export class Search {
     const after = cursor === null ? null : readCursor(cursor, query, isPlace);
     const confirm: ConfirmHits | undefined = nodes && ((hits) => confirmHits(hits, { reads: nodes.reads, timeoutMs: nodes.timeoutMs, metadata, client }));
     // One more tells whether there is a next page.
-    const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, range, after, limit: limit + 1 }, confirm));
+    const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, patterns, metadata, range, after, limit: limit + 1 }, confirm));
     const results = answer.slice(0, limit);
     const last = answer.length > limit ? results.at(-1) : undefined;
     return toJson({

@@ -6,6 +6,7 @@ import { GROUP_COUNT } from '../base/constants.ts';
 import { FROM_NOW, type Changes, type Followed, type LiveChange } from '../catalog/index.ts';
 import type { LiveGroup, Place } from '../catalog/index.ts';
 import { alternativesOf, tenantOf } from '../contexts/index.ts';
+import { isInScope } from '../queries/index.ts';
 
 /** A change, with its group. */
 export interface TailChange extends LiveChange {
@@ -39,8 +40,8 @@ export class ChangeBatch {
   }
 
   /** Makes the filter of one reader. It examines only the changes that have the first term. */
-  static filterOf({ prefix, terms }: Followed): (batch: ChangeBatch) => TailChange[] {
-    const tenant = tenantOf(prefix);
+  static filterOf({ terms, ...scope }: Followed): (batch: ChangeBatch) => TailChange[] {
+    const tenant = tenantOf(scope.prefix);
     const [first, ...others] = terms.map(alternativesOf);
     const hasOthers = (change: TailChange): boolean =>
       others.every((alternatives) => alternatives.some((term) => change.terms.includes(term)));
@@ -50,7 +51,7 @@ export class ChangeBatch {
       const matching = first?.flatMap((term) => batch.#byTerm.get(term) ?? []).filter(hasOthers);
       const purged = batch.#purgedByTenant.get(tenant) ?? [];
       const found = matching === undefined ? all : [...new Set([...matching, ...purged])];
-      return found.filter(({ context }) => context.startsWith(prefix));
+      return found.filter(({ context }) => isInScope(scope, context));
     };
   }
 }

@@ -329,7 +329,11 @@ test('a prefix limits forks, listings and tokens', async () => {
   assert.equal(await listed(keyOf('scoped'), 'prefix=c'), 403);
   const two = await cluster.token(keyOf('scoped'), { contexts: ['own-1*', 'own-2'] });
   const queries = ['', 'prefix=own-1', 'prefix=own-2'];
-  assert.deepEqual(await Promise.all(queries.map((one) => listed(two, one))), [403, 'own-1', 403]);
+  assert.deepEqual(await Promise.all(queries.map((one) => listed(two, one))), [
+    'own-1,own-2',
+    'own-1',
+    'own-2',
+  ]);
   for (const contexts of [['own*'], ['*'], ['own-1', 'owner']]) {
     assert.equal((await scoped('POST', '/tokens', { contexts })).status, 403);
   }

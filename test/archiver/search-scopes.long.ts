@@ -4,6 +4,7 @@ import { after, test } from 'node:test';
 import pg from 'pg';
 import { prepareArchive } from '../../archiver/migrations.ts';
 import { SCANNED_MAX } from '../../archiver/search.ts';
+import type { Patterns } from '../../src/queries/index.ts';
 import { until } from '../support/processes.ts';
 import { openAccess } from '../support/archive-access.ts';
 import { PostgresServer } from '../support/postgres.ts';
@@ -37,9 +38,10 @@ await client.query(`
   SELECT context_id, seq, to_tsvector('simple', 'some common words') FROM messages`);
 await client.end();
 
-async function contextsFound(prefix: string, phrases: readonly string[]): Promise<string[]> {
+async function contextsFound(within: string | Patterns, phrases: readonly string[]) {
+  const scope = typeof within === 'string' ? { prefix: within } : { prefix: '', patterns: within };
   const { search, close } = openAccess(database.url);
-  const hits = await search.find({ phrases, prefix, metadata: [], after: null, limit: 1000 });
+  const hits = await search.find({ phrases, ...scope, metadata: [], after: null, limit: 1000 });
   await close();
   assert.ok(typeof hits !== 'string', String(hits));
   return hits.map(({ context }) => context);
@@ -68,8 +70,22 @@ test('a search of a small prefix reads its own rows, with and without statistics
   }
 });
 
+test('a search of several small patterns reads their own rows', async () => {
+  const before = await rowsRead();
+  const found = await contextsFound({ prefixes: [PREFIX, 'none/'], ids: ['z/1', 'z/'] }, ['comm']);
+  assert.equal(found.length, OWN + 10);
+  assert.deepEqual(new Set(found.filter((id) => !id.startsWith(PREFIX))), new Set(['z/1']));
+  await until('the statistics', async () => (await rowsRead()) >= before + OWN);
+  const read = (await rowsRead()) - before;
+  assert.ok(read < 6 * OWN, `${read} rows`);
+  assert.deepEqual(await contextsFound({ prefixes: [], ids: [] }, ['comm']), []);
+});
+
 test('a search of a large prefix finds only its own messages', async () => {
   await database.query(`UPDATE message_words SET words = 'rare' WHERE seq = 1
     AND context_id IN ('z/1', 'ab%\\/1')`);
   assert.deepEqual(await contextsFound('z/', ['rare']), ['z/1']);
+  assert.deepEqual(await contextsFound({ prefixes: ['z/'], ids: ['ab%\\/'] }, ['rare']), ['z/1']);
+  const both = await contextsFound({ prefixes: ['z/'], ids: ['ab%\\/1'] }, ['rare']);
+  assert.deepEqual(both.toSorted(), ['ab%\\/1', 'z/1']);
 });

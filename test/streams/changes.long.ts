@@ -14,7 +14,7 @@ type Frame = Change & { readonly type: string; readonly cursor?: string };
 
 const NODES = [0, 1, 2, 3];
 const rights = ['read', 'write'];
-const TENANTS = ['follow', 'people', 'acme', 'other', 'limited', 'revoked'];
+const TENANTS = ['follow', 'people', 'acme', 'other', 'limited', 'revoked', 'rooms'];
 const cluster = await GuardedCluster.start(
   NODES.length,
   Object.fromEntries(TENANTS.map((tenant) => [tenant, { tenant, rights }])),
@@ -131,12 +131,42 @@ test("a person's token learns only the ids that it may read", async (t) => {
   for (const [credential, query] of [
     [token, '?prefix=bob/'],
     [token, '?prefix=adam'],
-    [oneId, ''],
-    [oneId, '?prefix=ada'],
+    [oneId, '?prefix=ada/'],
   ] as const) {
     assert.equal((await cluster.as(credential)('GET', `/changes${query}`)).status, 403, query);
     assert.equal((await refusal(feedAt(1, query), bearer(credential))).status, 403, query);
   }
+});
+
+test('a token with a shared room lists, searches and follows it beside her own chats', async (t) => {
+  const holding = (...contexts: string[]) =>
+    jwt({ sub: 'ada', tenant: 'rooms', contexts, scope: 'read' });
+  const [alone, invited] = [await holding('ada/*'), await holding('ada/*', 'room/1')];
+  const chats = idsOf('ada/', 9);
+  const own = [...chats, 'room/1'];
+  await write('rooms', [...own, 'room/10', 'room/2', 'bob/1']);
+  for (const node of NODES) {
+    const ask = cluster.as(invited, node);
+    const listed = (await ask('GET', '/contexts')).json['contexts'] as { id: string }[];
+    assert.deepEqual(
+      listed.map(({ id }) => id),
+      own,
+    );
+    const found = (await ask('GET', '/search/recent?q=hello')).json['results'] as {
+      context: string;
+    }[];
+    assert.deepEqual(found.map(({ context }) => context).toSorted(), own);
+  }
+
+  const before = await pages(alone, '0');
+  const socket = await openSocket(t, feedAt(1, `?cursor=${before.cursor}`), invited);
+  await assertReaches(socket.copy, all(own, 'active 1'));
+  assert.equal(socket.client.of('reset').length, 1);
+  const { cursor } = await pages(invited, null);
+  await write('rooms', ['room/10', 'bob/1', 'room/1']);
+  await assertReaches(socket.copy, { ...before.copy, 'room/1': 'active 2' });
+  assert.deepEqual((await pages(invited, cursor)).copy, { 'room/1': 'active 2' });
+  assert.equal((await cluster.as(alone)('GET', `/changes?cursor=${cursor}`)).json['reset'], true);
 });
 
 test("a tenant learns nothing of another's, and cannot use its cursor", async (t) => {

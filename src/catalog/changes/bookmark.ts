@@ -5,8 +5,8 @@
 import { createCipheriv, createDecipheriv, hash, randomBytes } from 'node:crypto';
 import { list, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
 import { GROUP_COUNT } from '../../base/constants.ts';
-import { RESERVED_MS } from '../../contexts/index.ts';
-import { readCursor, writeCursor, type ListSelection } from '../../queries/index.ts';
+import { RESERVED_MS, tenantOf } from '../../contexts/index.ts';
+import { isCursorOf, readCursor, writeCursor, type ListSelection } from '../../queries/index.ts';
 
 const CIPHER = 'aes-256-gcm';
 const IV_BYTES = 12;
@@ -14,7 +14,7 @@ const TAG_BYTES = 16;
 const ADVICE = 'Use 0, or a cursor of GET /v1/changes with the same filters.';
 
 /** The contexts that a reader follows. */
-export type Followed = Pick<ListSelection, 'prefix' | 'terms'>;
+export type Followed = Pick<ListSelection, 'prefix' | 'patterns' | 'terms'>;
 
 /** A reader's place in one group. */
 export interface Place {
@@ -65,15 +65,21 @@ export function cursorOf(bookmark: Bookmark, followed: Followed, clusterId: stri
   );
   const plain = BOOKMARK_ROW.encode({ indexes, listings, nextGroup, completeAt });
   const iv = randomBytes(IV_BYTES);
-  const cipher = createCipheriv(CIPHER, keyOf(clusterId), iv);
+  const cipher = createCipheriv(CIPHER, keyOf(clusterId, followed), iv);
   const sealed = Buffer.concat([iv, cipher.update(plain), cipher.final(), cipher.getAuthTag()]);
   return writeCursor([sealed.toString('base64')], queryOf(followed));
 }
 
-/** Null for a cursor of another cluster, such as the one before a restore. Throws ApiError invalid_request. */
+/**
+ * Null for a cursor of another cluster, such as the one before a restore, and for one of other
+ * patterns: its reader lacks a room that was shared since, or has one that no longer is. Throws
+ * ApiError invalid_request.
+ */
 export function bookmarkOf(cursor: string, followed: Followed, clusterId: string): Bookmark | null {
+  if (formerQueries(followed).some((query) => isCursorOf(cursor, query))) return null;
   const [sealed] = readCursor(cursor, queryOf(followed), isSealed, ADVICE);
-  const stored = BOOKMARK_ROW.decode(unseal(Buffer.from(sealed, 'base64'), clusterId));
+  const key = keyOf(clusterId, followed);
+  const stored = BOOKMARK_ROW.decode(unseal(Buffer.from(sealed, 'base64'), key));
   if (stored?.indexes.length !== GROUP_COUNT) return null;
   const { indexes, listings, nextGroup, completeAt } = stored;
   const places = indexes.map((index): Place => (index < 0 ? FROM_THE_BEGINNING : { index }));
@@ -81,9 +87,9 @@ export function bookmarkOf(cursor: string, followed: Followed, clusterId: string
   return { places, nextGroup, completeAt };
 }
 
-function unseal(sealed: Buffer, clusterId: string): Buffer | undefined {
+function unseal(sealed: Buffer, key: Buffer): Buffer | undefined {
   try {
-    const decipher = createDecipheriv(CIPHER, keyOf(clusterId), sealed.subarray(0, IV_BYTES), {
+    const decipher = createDecipheriv(CIPHER, key, sealed.subarray(0, IV_BYTES), {
       authTagLength: TAG_BYTES,
     });
     decipher.setAuthTag(sealed.subarray(-TAG_BYTES));
@@ -95,12 +101,23 @@ function unseal(sealed: Buffer, clusterId: string): Buffer | undefined {
 }
 
 /** The id is random, only operators see it, and unlike the cluster's secret it is never rotated. */
-function keyOf(clusterId: string): Buffer {
-  return hash('sha256', `changes ${clusterId}`, 'buffer');
+function keyOf(clusterId: string, { patterns }: Followed): Buffer {
+  const lists = patterns && [patterns.prefixes.toSorted(), patterns.ids.toSorted()];
+  const scope = lists === undefined ? '' : JSON.stringify(lists);
+  return hash('sha256', `changes ${clusterId}${scope}`, 'buffer');
 }
 
-function queryOf({ prefix, terms }: Followed): unknown {
-  return ['changes', prefix, terms.toSorted()];
+/** Patterns are in the key instead, so that their change resets the reader and is no error. */
+function queryOf({ prefix, patterns, terms }: Followed): unknown {
+  const scope = patterns === undefined ? prefix : { tenant: tenantOf(prefix) };
+  return ['changes', scope, terms.toSorted()];
+}
+
+/** The reader's queries before its one prefix became several patterns, or the reverse. */
+function formerQueries({ prefix, patterns, terms }: Followed): unknown[] {
+  if (patterns !== undefined)
+    return patterns.prefixes.map((one) => queryOf({ prefix: one, terms }));
+  return [queryOf({ prefix, patterns: { prefixes: [], ids: [] }, terms })];
 }
 
 function isSealed(value: unknown): value is [string] {

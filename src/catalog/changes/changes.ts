@@ -46,7 +46,7 @@ export interface ChangesQuery extends Followed {
   readonly limit: number;
 }
 
-/** Where a request begins. `isReset`: at the beginning, because its cursor is too old. */
+/** Where a request begins. `isReset`: at the beginning, because its cursor no longer holds. */
 export interface Start {
   readonly bookmark: Bookmark;
   readonly isReset: boolean;

@@ -12,6 +12,7 @@ import {
   tenantOf,
   type ContextStatus,
 } from '../../contexts/index.ts';
+import { isInScope } from '../../queries/index.ts';
 import { DamageError, VoidRowsError } from '../../storage/index.ts';
 import { headerOf, keyPages, rowsOf, type Storage } from '../../storage/index.ts';
 import type { GroupRouter } from '../all-groups.ts';
@@ -198,7 +199,7 @@ export class ReplicaChanges {
     for await (const { context, index: at, mayBePurged } of candidates(range, index, prefix)) {
       if (tenantOf(context) !== tenantOf(prefix)) continue;
       const matches = terms.length === 0 || match?.has(context) === true;
-      const isWanted = context.startsWith(prefix) && (matches || mayBePurged);
+      const isWanted = isInScope(followed, context) && (matches || mayBePurged);
       const change = isWanted ? this.#changeOf(group, context) : null;
       const isReported = matches || change?.status === 'purged';
       yield { change: isReported ? change : null, place: { index: at } };

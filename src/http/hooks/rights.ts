@@ -102,8 +102,8 @@ export function assertPrefix(grant: Grant, prefix: string): void {
 }
 
 /**
- * The prefix of a listing or search. It lies within one prefix of the grant, so that not even a
- * cursor names another context. Throws ApiError forbidden.
+ * `asked`, or the caller's only prefix if that is narrower. The result lies within one prefix of the
+ * grant. Throws ApiError forbidden.
  */
 export function listedPrefix(grant: Grant, asked: string): string {
   const own = ownPrefix(grant);

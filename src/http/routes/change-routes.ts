@@ -5,7 +5,7 @@ import { toJson } from '../../queries/index.ts';
 import { keepEventSource } from '../../streams/index.ts';
 import { lastingOf } from '../hooks/rights.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
-import { LIST_FILTERS, PREFIX, storedPrefix, storedTerms, userTerms } from './context-routes.ts';
+import { LIST_FILTERS, PREFIX, readableScope, storedTerms, userTerms } from './context-routes.ts';
 import { count, LIMIT, listOf, pageSize, text } from './schemas.ts';
 
 const CHANGE = closed({
@@ -23,7 +23,7 @@ const PAGE = closed(
       type: 'boolean',
       const: true,
       description:
-        'The reader has not caught up for two days, or the cluster was restored. This is the first page of cursor=0.',
+        'The reader has not caught up for two days, the cluster was restored, or the credential has other patterns. This is the first page of cursor=0.',
     },
     delayed: {
       type: 'boolean',
@@ -74,7 +74,7 @@ export function mountChangeRoutes(api: Api, deps: ApiRouteDeps): void {
     const { grant, headers } = request;
     const { limit, prefix, user, 'metadata.KEY': metadata } = request.query;
     const terms = [...userTerms(grant, user), ...storedTerms(grant, metadata)];
-    const query = { prefix: storedPrefix(grant, prefix), terms, limit: pageSize(limit) };
+    const query = { ...(await readableScope(grant, prefix, deps)), terms, limit: pageSize(limit) };
     // Clients reconnect with their first URL, so Last-Event-ID is newer.
     const cursor = String(headers['last-event-id'] ?? '') || request.query.cursor;
     const name = clientOf(request);

@@ -3,11 +3,11 @@ import type { Grant } from '../../access/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { seqsOf } from '../../base/seq-ranges.ts';
 import { FairQueue } from '../../base/fair-queue.ts';
-import { coversContext } from '../../base/rights.ts';
+import { coversContext, scopeWithin } from '../../base/rights.ts';
 import { eraseFamily } from '../../catalog/index.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
-import { metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
-import { LIST_ORDERS } from '../../queries/index.ts';
+import { metadataTerm, PERSON_LENGTH_MAX, personTerm, ROOM_FORMAT, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
+import { LIST_ORDERS, type IdScope, type Patterns } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { FILTERS_MAX } from '../../base/constants.ts';
@@ -57,7 +57,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const status = request.query.status ?? (order === 'last_message_at' ? 'active' : null);
     const terms = [...storedTerms(grant, request.query['metadata.KEY']), ...userTerms(grant, request.query.user)];
     const descending = direction === null ? order !== 'id' : direction === 'desc';
-    const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
+    const query = { limit: pageSize(limit), cursor, ...(await readableScope(grant, prefix, deps)), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
   });
 
@@ -137,7 +137,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/search', { schema: searchMessages }, async (request, reply) => {
     const { q, prefix, limit, cursor } = request.query;
     const range = timeRangeOf(request.query);
-    const query = { ...(range.since === null && range.until === null ? {} : { range }), text: q, prefix: storedPrefix(request.grant, prefix), metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
+    const query = { ...(range.since === null && range.until === null ? {} : { range }), text: q, ...narrowedScope(request.grant, prefix), metadata: checkFilters(request.query['metadata.KEY']), limit: pageSize(limit), cursor };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await search.page(query, client), appliedIndex: null })));
   });
 
@@ -163,7 +163,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { grant } = request;
     if (q === '' && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
     const terms = storedTerms(grant, request.query['metadata.KEY']);
-    const query = { text: q || null, target, prefix: storedPrefix(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
+    const query = { text: q || null, target, ...(await readableScope(grant, prefix, deps)), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
     const sources = { listing, scanner: store.scanner };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await new RecentSearch(sources, query, client).page(), appliedIndex: null })));
   });
@@ -286,9 +286,41 @@ export function userTerms(grant: Grant, user: string | null): string[] {
   return [storedId(grant.tenant, personTerm(user))];
 }
 
-export function storedPrefix(grant: Grant, prefix: string): string {
-  if (prefix !== '' && (/\p{Cc}/u.test(prefix) || Buffer.byteLength(prefix) > CONTEXT_ID_BYTES_MAX)) {
+/** The caller's contexts that begin with `asked`. Throws ApiError forbidden if it has none. */
+export function storedScope(grant: Grant, asked: string): Patterns {
+  checkPrefix(asked);
+  const { prefixes, ids } = scopeWithin(grant, asked);
+  const own = prefixes.length + ids.length === 0 ? [asked] : prefixes;
+  return {
+    prefixes: own.map((prefix) => storedPrefix(grant, prefix)),
+    // A credential may name such an id, which would be the stored one of another tenant.
+    ids: ids.filter((id) => !/\p{Cc}/u.test(id)).map((id) => storedId(grant.tenant, id)),
+  };
+}
+
+/** As `storedScope`. A single prefix needs no patterns, so all nodes can serve it. */
+function narrowedScope(grant: Grant, asked: string): IdScope {
+  const patterns = storedScope(grant, asked);
+  const [only, ...others] = patterns.prefixes;
+  if (only !== undefined && others.length + patterns.ids.length === 0) return { prefix: only };
+  return { prefix: storedId(grant.tenant, asked), patterns };
+}
+
+/** The scope of a read that other nodes take part in. Throws ApiError forbidden while one may ignore its patterns. */
+export async function readableScope(grant: Grant, asked: string, { formats, config }: ApiRouteDeps): Promise<IdScope> {
+  const scope = narrowedScope(grant, asked);
+  if (scope.patterns === undefined || formats === undefined) return scope;
+  if ((await formats.commandFormat(performance.now() + config.requestTimeoutMs)) >= ROOM_FORMAT) return scope;
+  throw forbidden(grant, 'has several patterns or single ids. Until all nodes are upgraded, pass one of its prefixes as prefix');
+}
+
+function storedPrefix(grant: Grant, prefix: string): string {
+  checkPrefix(prefix);
+  return storedId(grant.tenant, listedPrefix(grant, prefix));
+}
+
+function checkPrefix(prefix: string): void {
+  if (/\p{Cc}/u.test(prefix) || Buffer.byteLength(prefix) > CONTEXT_ID_BYTES_MAX) {
     throw invalid('prefix', `The query parameter prefix must be the start of a context id: at most ${CONTEXT_ID_BYTES_MAX} bytes without control characters.`);
   }
-  return storedId(grant.tenant, listedPrefix(grant, prefix));
 }

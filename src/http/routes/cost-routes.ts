@@ -1,12 +1,11 @@
 /** The calls that sum reported model calls, and list those of one context. */
-import type { Grant } from '../../access/index.ts';
-import { coversPattern, scopeWithin } from '../../base/rights.ts';
-import { MISS_CAUSES, storedId } from '../../contexts/index.ts';
+import { coversPattern } from '../../base/rights.ts';
+import { MISS_CAUSES } from '../../contexts/index.ts';
 import { closed, invalid, shorten } from '../../base/validation.ts';
 import { parseCostsCursor } from '../../reads/index.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { PRICED_SUM, RESULT } from './call-schemas.ts';
-import { FILTERS, PREFIX, storedPrefix, storedTerms } from './context-routes.ts';
+import { FILTERS, PREFIX, storedScope, storedTerms } from './context-routes.ts';
 import {
   CONSISTENCY,
   CONTEXT,
@@ -197,15 +196,4 @@ function includedBy(include: readonly string[]): Record<'isPriced' | 'withRefuse
     );
   }
   return { isPriced: include.includes('usd'), withRefused: include.includes('failed') };
-}
-
-/** The caller's contexts that begin with `asked`. Throws ApiError forbidden if it has none. */
-export function storedScope(grant: Grant, asked: string): Record<'prefixes' | 'ids', string[]> {
-  const { prefixes, ids } = scopeWithin(grant, asked);
-  const own = prefixes.length + ids.length === 0 ? [asked] : prefixes;
-  return {
-    prefixes: own.map((prefix) => storedPrefix(grant, prefix)),
-    // A credential may name such an id, which would be the stored one of another tenant.
-    ids: ids.filter((id) => !/\p{Cc}/u.test(id)).map((id) => storedId(grant.tenant, id)),
-  };
 }

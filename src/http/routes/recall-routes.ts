@@ -9,8 +9,7 @@ import type { Consistency, ReadAnswer } from '../../queries/index.ts';
 import type { Scope } from '../../search/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
-import { storedTerms } from './context-routes.ts';
-import { storedScope } from './cost-routes.ts';
+import { storedScope, storedTerms } from './context-routes.ts';
 import { BRANCH, CONSISTENCY, count, instant, listOf, READ_ERRORS, text } from './schemas.ts';
 import { dayOf, TIME_RANGE, timeRangeOf } from './time-range.ts';
 
