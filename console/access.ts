@@ -74,7 +74,7 @@ export function mayCall({ 'x-needs': needs }: { readonly 'x-needs'?: CallNeeds }
   const has: Record<CallNeeds['on'], boolean> = {
     caller: true,
     context: true,
-    prefix: scopeOf('').prefixes.length > 0,
+    prefix: needs?.rights.includes('read') === true || scopeOf('').prefixes.length > 0,
     tenant: coversPattern(access.value ?? NOTHING, '*'),
     key: access.value?.via === 'key' || access.value?.via === 'open',
     cluster: isOperator(),

@@ -7,8 +7,6 @@ import { signal } from '@preact/signals';
 import { poll } from './ui.ts';
 
 const STREAMING_TABS_MAX = 2;
-/** Of one tab. Two connections then remain for other requests. */
-export const STREAMS_MAX = 2;
 /** Between two reads of a tab that polls. */
 export const POLL_MS = 2000;
 

@@ -1,4 +1,4 @@
-/** Listing within the key's contexts. A node takes one prefix in a call, and no ids. */
+/** Listing within the key's contexts. */
 import type { Client, ContextEntry, ContextsQuery } from '../../sdk/src/index.ts';
 import { scopeWithin } from '../../src/base/rights.ts';
 import { forbidden, type Access } from './access.ts';

@@ -2,7 +2,7 @@
 import type { ContextInfo } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
-import { covers, may, scopeOf } from '../access.ts';
+import { covers, may } from '../access.ts';
 import { client, contextPath } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { secondsText } from '../durations.ts';
@@ -84,7 +84,7 @@ export function titleOf({ metadata: { title } }: ContextInfo): string {
 export function linkToMetadata(name: string, value: unknown): string | undefined {
   const isIndexed = typeof value !== 'object' && name.length + String(value).length <= FILTER_MAX;
   if (isIndexed && name === 'user_id') return linkToPerson(String(value));
-  return isIndexed && scopeOf('').prefixes.length > 0 ? linkTo(['conversations'], { [`metadata.${name}`]: String(value) }) : undefined;
+  return isIndexed ? linkTo(['conversations'], { [`metadata.${name}`]: String(value) }) : undefined;
 }
 
 export function metadataText(value: unknown): string {

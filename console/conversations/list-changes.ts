@@ -2,7 +2,7 @@
 import { client } from '../api.ts';
 import { follow, POLL_MS } from '../live.ts';
 
-/** Before a feed that has failed is opened again, and between the reloads of a list without one. */
+/** Before a feed that has failed is opened again. */
 export const RETRY_MS = 5000;
 
 export interface ListListener {

@@ -10,7 +10,6 @@ import { SelectionCost } from '../costs/selection.ts';
 import { FAMILY, FamilyBar } from './family.ts';
 import { FirstSteps } from './first-steps.ts';
 import { rowOf, rowTable, type Row } from './list-rows.ts';
-import { STREAMS_MAX } from '../live.ts';
 import { useLiveList } from './live-list.ts';
 import { PersonBar } from '../people/bar.ts';
 import { byMetadata, linkToPerson, USER_ID } from '../people/link.ts';
@@ -33,9 +32,7 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
   const [typed, type] = useFollowed(filters['prefix'] ?? '', (prefix) => go(linkWith({ prefix }), true));
   const [erasures, setErasures] = useState(0);
   const { user, [USER_ID]: userId } = filters;
-  if (scopeOf('').prefixes.length === 0) return html`<h1>Conversations</h1><${Ids} ids=${scopeOf('').ids} />`;
   const { prefixes, ids } = scopeOf(filters['prefix'] ?? '');
-  const isSplit = prefixes.length + ids.length > 1;
   return html`
     <h1>Conversations</h1>
     <search class="talks-filters">
@@ -51,23 +48,15 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
     <p class="controls"><${AppPicker} />${Object.entries(filters).filter(([name]) => ['order', 'rows', 'user'].includes(name) || name.startsWith(METADATA)).map(filterChip)}</p>
     ${user === undefined ? null : html`<${PersonBar} key=${user} user=${user} onErased=${() => setErasures((count) => count + 1)} />`}
     ${user === undefined && userId !== undefined ? html`<p class="ways"><a href=${linkToPerson(userId)}>All that this person owns or has written, with export and erasure</a></p>` : null}
-    ${prefixes.map((prefix, index) => html`<section key=${`${erasures} ${isSplit ? prefix : ''}`}>
-      ${isSplit ? html`<h2>${prefix}*</h2>` : null}
-      ${costOf(filters, prefix)}
-      <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} hasFeed=${index < STREAMS_MAX} />
-    </section>`)}
-    ${ids.length === 0 ? null : html`<h2>Single conversations</h2><${Ids} ids=${ids} />`}
-    ${prefixes.length + ids.length === 0 ? html`<p class="quiet" role="status">This key covers no id that begins like this.</p>` : null}`;
+    ${prefixes.length + ids.length === 0 ? html`<p class="quiet" role="status">This key covers no id that begins like this.</p>` : html`<section key=${erasures}>
+      ${costOf(filters)}
+      <${ContextList} filters=${filters} />
+    </section>`}`;
 }
 
 /** A person's list has all that an erasure takes. */
 function statusOf({ status, user }: Filters): string {
   return status ?? (user === undefined ? 'active' : 'all');
-}
-
-function Ids({ ids }: { readonly ids: readonly string[] }): Html {
-  return html`<p class="quiet">The key names these ids. Filters do not apply to them.</p>
-    <ul class="found">${ids.map((id) => html`<li key=${id}><a href=${linkTo(['conversations', id])}>${id}</a></li>`)}</ul>`;
 }
 
 export function MetadataField(): Html {
@@ -113,7 +102,8 @@ function ofSubagents({ [SESSION]: session, ...others }: Filters): Filters | null
 }
 
 /** Of the conversations with the chosen metadata, also deleted ones. */
-function costOf(filters: Filters, prefix: string): Html | null {
+function costOf(filters: Filters): Html | null {
+  const { prefix } = filters;
   const chosen = Object.entries(byMetadata(filters)).filter(([name]) => name.startsWith(METADATA));
   // No filter finds the first context of a family.
   if (chosen.length === 0 || FAMILY in filters) return null;
@@ -125,7 +115,7 @@ function costOf(filters: Filters, prefix: string): Html | null {
 
 /** The first context of the chosen family, which lacks the field. An id sorts first among those that it is a prefix of. */
 async function firstOfFamily({ [FAMILY]: root, prefix = '', ...others }: Filters, signal?: AbortSignal): Promise<ContextEntry[]> {
-  if (root === undefined || !root.startsWith(prefix)) return [];
+  if (root === undefined || !root.startsWith(prefix) || !covers(root)) return [];
   const query = { ...others, prefix: root, order: 'id', include: 'preview', limit: 1 };
   const { contexts } = await call<Page>('/contexts', { query, signal });
   return contexts.filter(({ id, metadata }) => id === root && metadata['root_context'] !== root);
@@ -156,30 +146,30 @@ async function extended(list: List, signal: AbortSignal, count = 1): Promise<Lis
   }
 }
 
-/** `isSplit`: other lists follow, which an endless one would hide. */
-function ContextList({ filters: chosen, scope, isSplit, hasFeed }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean; readonly hasFeed: boolean }): Html {
+function ContextList({ filters: chosen }: { readonly filters: Filters }): Html {
   const { status = statusOf(chosen), rows: shown, ...filters } = chosen;
   // Ids that begin alike are found by their order, however old they are.
   const order = filters['prefix'] ? 'id' : status === 'active' ? 'last_message_at' : 'updated_at';
-  const query = { order, ...filters, ...(scope && { prefix: scope }), ...(status !== 'all' && { status }) };
+  const query = { order, ...filters, ...(status !== 'all' && { status }) };
   const key = JSON.stringify(query);
   const isFolded = shown !== 'all' && !(FAMILY in filters) && !('user' in filters);
   const live = useLiveList<List>({
-    prefix: hasFeed ? scope || (filters['prefix'] ?? '') : null,
+    prefix: filters['prefix'] ?? '',
     first: (old, signal) => extended({ query, isFolded, rows: [], cursor: null, pages: 0 }, signal, Math.min(old?.pages || 1, RELOADED_PAGES_MAX)),
     extended,
     row: (id, signal) => rowIn(query, id, signal),
-  }, [key, isFolded, hasFeed]);
+  }, [key, isFolded]);
   const list = live.data;
   // The rows of the last query stay until those of this one have come.
   if (list === null || (live.error !== null && JSON.stringify(list.query) !== key)) return html`<${Waiting} ...${live} />`;
   const { rows, cursor, end } = list;
-  const isFiltered = isSplit || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
-  const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
+  const [own] = scopeOf('').prefixes;
+  const isFiltered = own === undefined || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
+  const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${own} />`;
   const root = list.query[FAMILY];
   return html`${problem(live.error)}
     ${root === undefined ? null : html`<${FamilyBar} key=${root} root=${root} listed=${rows} />`}
     ${rows.length > 0 ? rowTable(rows, { isFolded: list.isFolded, hasMore: cursor !== null }) : cursor === null && end === undefined ? none : null}
-    ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${live.more} />`}
+    ${cursor === null ? null : html`<${More} key=${cursor} isAuto load=${live.more} />`}
     ${end === undefined ? null : html`<p class="notice" role="alert">${end} <a href=${linkWith({ order: 'id' })}>List by id</a></p>`}`;
 }

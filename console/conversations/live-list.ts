@@ -21,8 +21,8 @@ export interface Listed {
 }
 
 export interface ListSource<List extends Listed> {
-  /** Of the feed. Null: there is no connection to spare, so a timer reloads the list. */
-  readonly prefix: string | null;
+  /** Of the feed. */
+  readonly prefix: string;
   /** The beginning of the list. It replaces `shown`. */
   first(shown: List | null, signal: AbortSignal): Promise<List>;
   extended(list: List, signal: AbortSignal): Promise<List>;
@@ -84,14 +84,12 @@ class LiveList<List extends Listed> {
       this.#isStale = true;
     };
     const stopReloads = poll(() => this.#inTurn(() => this.#step()));
-    const stopFeed = prefix === null ? undefined : followChanges(prefix, { changed, missed });
-    const reloads = prefix === null ? setInterval(missed, RETRY_MS) : undefined;
+    const stopFeed = followChanges(prefix, { changed, missed });
     const redraws = setInterval(() => this.#show({}), REDRAW_MS);
     return () => {
       this.#ended.abort();
       stopReloads();
-      stopFeed?.();
-      clearInterval(reloads);
+      stopFeed();
       clearInterval(redraws);
     };
   }

@@ -3,7 +3,6 @@ import type { ContextInfo } from 'client/types.ts';
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { scopeOf } from '../access.ts';
 import { call } from '../api.ts';
 import { metadataText } from '../conversations/context-facts.ts';
 import { go, linkTo, linkWith, METADATA, route } from '../route.ts';
@@ -91,9 +90,7 @@ function ByMetadata({ filter }: { readonly filter: Query }): Html {
 
 /** Fields of some recent conversations, the most frequent first. */
 async function loadFields(signal: AbortSignal): Promise<string[]> {
-  const [prefix] = scopeOf('').prefixes;
-  if (prefix === undefined) return [];
-  const query = { prefix, order: 'updated_at', limit: SAMPLE };
+  const query = { order: 'updated_at', limit: SAMPLE };
   const { contexts } = await call<{ contexts: ContextInfo[] }>('/contexts', { query, signal });
   const fields = contexts.flatMap(({ metadata }) => Object.entries(metadata));
   const uses = Map.groupBy(fields, ([name, value]) => typeof value !== 'object' && name);

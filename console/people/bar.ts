@@ -8,7 +8,7 @@ import { titleOf } from '../conversations/context-facts.ts';
 import { download } from '../download.ts';
 import { tenant } from '../route.ts';
 import { Confirm, numberOf, problem, useAction, type Html } from '../ui.ts';
-import { contextsOf, erasePerson, exportPerson } from './person-data.ts';
+import { erasableOf, erasePerson, exportPerson } from './person-data.ts';
 
 /** Conversations of each kind that the question names. */
 const NAMED_MAX = 5;
@@ -34,7 +34,7 @@ export function PersonBar({ user, onErased }: Props): Html {
       download(new Blob(lines, { type: 'application/x-ndjson' }), `${user}.jsonl`);
     setResult(exportNotice(lines.length, lost));
   };
-  const ask = async (): Promise<void> => setDoomed(await contextsOf(user));
+  const ask = async (): Promise<void> => setDoomed(await erasableOf(user));
   const erase = async (): Promise<void> => {
     setResult(erasureNotice(await erasePerson(user)));
     onErased();
@@ -48,7 +48,7 @@ export function PersonBar({ user, onErased }: Props): Html {
   return html`<p class="controls">
       <span>All that <strong><bdi>${user}</bdi></strong> owns or has written:</span>
       <button disabled=${isBusy} onClick=${start('Exporting', save)}>Export</button>
-      ${may('write') && html`<button disabled=${isBusy} onClick=${start('Counting', ask)}>Erase …</button>`}
+      ${may('write') && scopeOf('').prefixes.length > 0 && html`<button disabled=${isBusy} onClick=${start('Counting', ask)}>Erase …</button>`}
       ${isBusy && html`<span class="quiet" role="status">${activity} … Keep this page open.</span>`}
     </p>
     ${problem(error)}${result}${doomed && question(doomed)}`;
@@ -97,6 +97,7 @@ function erasureNotice({ purged, redacted, warning }: Erased): Html {
 
 function exportNotice(count: number, lost: readonly string[]): Html {
   const saved = count === 0 ? 'Nothing to export.' : `Exported ${counted(count, 'conversation')}.`;
-  if (lost.length === 0) return html`<p class="notice" role="status">${saved} ${limitText()}</p>`;
-  return html`<p class="notice warn" role="alert">${saved} Lost, and left out: ${lost.join(', ')}. ${limitText()}</p>`;
+  const limit = readsAll() ? limitText() : 'Only the conversations of this key are included.';
+  if (lost.length === 0) return html`<p class="notice" role="status">${saved} ${limit}</p>`;
+  return html`<p class="notice warn" role="alert">${saved} Lost, and left out: ${lost.join(', ')}. ${limit}</p>`;
 }

@@ -1,5 +1,4 @@
 /** The filter `user` in links. */
-import { scopeOf } from '../access.ts';
 import { linkTo, METADATA } from '../route.ts';
 
 export const USER_ID = `${METADATA}user_id`;
@@ -11,8 +10,6 @@ export function byMetadata({ user, ...others }: Filters): Filters {
   return user ? { [USER_ID]: user, ...others } : others;
 }
 
-/** Undefined if the key may list nothing. */
 export function linkToPerson(user: string): string | undefined {
-  const isListed = user !== '' && scopeOf('').prefixes.length > 0;
-  return isListed ? linkTo(['conversations'], { user }) : undefined;
+  return user === '' ? undefined : linkTo(['conversations'], { user });
 }

@@ -21,17 +21,14 @@ function keepDigits(_name: string, value: unknown, { source }: { source?: string
   return isChanged ? new ExactNumber(source) : value;
 }
 
-/** One filter for each prefix of the key. */
+/** One filter for each prefix of the key. An erasure by filter takes none of its single ids. */
 function filtersOf(user: string): { user: string; prefix?: string }[] {
   return scopeOf('').prefixes.map((prefix) => ({ user, ...(prefix && { prefix }) }));
 }
 
-/** Deleted ones too. */
-export async function contextsOf(user: string, signal?: AbortSignal): Promise<ContextEntry[]> {
-  const store = client.value;
-  const lists = filtersOf(user).map((filter) =>
-    Array.fromAsync(store.contexts({ ...filter, signal })),
-  );
+/** The conversations that `erasePerson` reaches, deleted ones too. */
+export async function erasableOf(user: string): Promise<ContextEntry[]> {
+  const lists = filtersOf(user).map((filter) => Array.fromAsync(client.value.contexts(filter)));
   return (await Promise.all(lists)).flat();
 }
 
@@ -40,7 +37,7 @@ export async function exportPerson(user: string): Promise<{ lines: string[]; los
   const transport = new ExportTransport({ ...options, tenant: tenant.value || undefined });
   const lines: string[] = [];
   const lost: string[] = [];
-  for (const { id } of await contextsOf(user)) {
+  for (const { id } of await Array.fromAsync(client.value.contexts({ user }))) {
     try {
       const line = await readLine(new Context(transport, id, null), user);
       if (line !== null) lines.push(`${JSON.stringify(line)}\n`);

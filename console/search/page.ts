@@ -1,6 +1,6 @@
 /** Results of the search box: conversations by id or metadata, and messages by their text. */
 import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from 'diagnostics/search-text.ts';
-import { findConversations, findMessages, isForRecall, reachable } from 'diagnostics/search.ts';
+import { findConversations, findMessages, isForRecall, isReachable } from 'diagnostics/search.ts';
 import type { Found, Result, Search } from 'diagnostics/search.ts';
 import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
@@ -41,11 +41,10 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
     limit: PAGE,
     survivesOutage: true,
   };
-  const { prefixes, ids } = reachable(search);
-  const isCovered = prefixes.length + ids.length > 0;
+  const isCovered = isReachable(search);
   const isRanked = isForRecall(search);
   const isQuestion = isRanked && (q.endsWith('?') || phrasesIn(q).length > NAME_WORDS_MAX);
-  const hasConversations = prefixes.length > 0 && context === undefined && !isQuestion;
+  const hasConversations = isCovered && context === undefined && !isQuestion;
   const section = (title: string, find: typeof findMessages): Html =>
     html`<section key=${title + JSON.stringify(asked)}>
       <h2>${title}</h2>

@@ -58,14 +58,13 @@ test('people get a line for each change, and no id controls their terminal', asy
   assert.match(out, /^deleted {2}t-right {2}version \d+\n$/);
 });
 
-test('an empty cursor is refused, and a key of several prefixes must choose one', async () => {
+test('an empty cursor is refused, and a key of several patterns follows them all', async () => {
   assert.equal((await cli('changes', '--cursor', '')).code, 2);
-  await write('a/1');
-  const { token } = await client.createToken({ contexts: ['a/*', 'b/*'] });
+  for (const id of ['a/1', 'b/1', 'b/10']) await write(id);
+  const { token } = await client.createToken({ contexts: ['a/*', 'b/1'] });
   const limited = { ...env, FASTPACA_API_KEY: token };
-  const refused = await run(['changes'], limited);
-  assert.equal(refused.code, 1);
-  assert.match(refused.err, /pass --prefix "a\/" or --prefix "b\/"/);
+  const all = await run(['changes', '--cursor', '0', '--json'], limited);
+  assert.deepEqual(idsOf(framesOf(outputOf(all))), ['a/1', 'b/1']);
   const chosen = await run(['changes', '--cursor', '0', '--prefix', 'a'], limited);
   assert.match(outputOf(chosen), /^changed {2}a\/1 {2}version \d+\n$/);
 });

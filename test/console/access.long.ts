@@ -75,7 +75,7 @@ describe('the console with rights', () => {
   });
   after(() => browser?.stop());
 
-  test('the lists of a key with several prefixes follow their feeds', async () => {
+  test('the list of a key with several prefixes follows them all', async () => {
     const baseUrl = browser.cluster.node(0).url;
     const acme = createClient({ baseUrl, apiKey: KEY, tenant: 'acme' });
     await withKey(keyOf('support'), '', async (page) => {
@@ -90,13 +90,13 @@ describe('the console with rights', () => {
     });
   });
 
-  test('lists each prefix and id of a reader once', async () => {
+  test('lists all prefixes and ids of a reader together, the newest first', async () => {
     const flow = async (page: Page): Promise<void> => {
       for (const id of ['t-1', 'u-1']) await page.getByText(`user: ${id} of acme`).waitFor();
-      assert.deepEqual(await page.locator('main section code, main .found a').allTextContents(), [
-        't-1',
-        'u-1',
+      assert.deepEqual(await page.locator('main section code').allTextContents(), [
         'chat',
+        'u-1',
+        't-1',
       ]);
       assert.deepEqual(await linksOf(page), ['Conversations', 'Costs', 'API']);
       await page.getByRole('link', { name: 'support acme' }).waitFor();
@@ -129,7 +129,7 @@ describe('the console with rights', () => {
 
       await click(page, 'link', 'change the key');
       await enterKey(page, keyOf('single'));
-      await click(page, 'link', 'chat');
+      await click(page, 'link', 'chat of acme');
       await deletion.waitFor();
 
       await page.locator('.caller').click();

@@ -2,7 +2,6 @@
 import { InvalidArgumentError, type Command } from 'commander';
 import { listQuery } from '../../../sdk/src/client/pages.ts';
 import type { Change, ChangeBatch, ChangesOptions, Client } from '../../../sdk/src/index.ts';
-import { forbidden, type Access } from '../access.ts';
 import { authorize, isJson } from '../connection.ts';
 import { scopeOf } from '../listing.ts';
 import { noteOtherTenants } from '../other-tenants.ts';
@@ -47,10 +46,10 @@ export function changes(program: Command): void {
 }
 
 async function run(command: Command, options: Options): Promise<void> {
-  const { follow = false, user } = options;
+  const { follow = false, user, prefix } = options;
   const metadata = withApp(options.metadata, options.app);
   const session = await authorize(command, { rights: ['read'], patient: follow });
-  const prefix = onePrefix(session.access, options.prefix);
+  scopeOf(session.access, prefix);
   await noteOtherTenants(session);
   const query = { cursor: options.cursor, prefix, metadata, ...(user !== undefined && { user }) };
   const batches = follow ? session.client.changes(query) : pages(session.client, query);
@@ -67,18 +66,6 @@ async function run(command: Command, options: Options): Promise<void> {
 function cursorOf(text: string): string {
   if (text === '') throw new InvalidArgumentError('It is empty. Pass 0 to begin with everything.');
   return text;
-}
-
-/** A cursor belongs to one prefix. Throws CliError if that would leave out contexts of the key. */
-function onePrefix(access: Access, asked: string | undefined): string | undefined {
-  const { prefixes, ids } = scopeOf(access, asked);
-  if (prefixes.length === 1 && ids.length === 0) return prefixes[0] || undefined;
-  const choices = prefixes.map((prefix) => `--prefix ${JSON.stringify(prefix)}`).join(' or ');
-  const remedy = choices === '' ? "use 'fastpaca tail ID --follow'" : `pass ${choices}`;
-  throw forbidden(
-    access,
-    `covers single ids or several prefixes, and changes reads one prefix: ${remedy}`,
-  );
 }
 
 /** Until the reader has caught up. */
@@ -110,7 +97,8 @@ function printFrames(batch: ChangeBatch): void {
 }
 
 function printLines(batch: ChangeBatch): void {
-  if (batch.reset) note('the cursor is too old or of another cluster, so all conversations follow');
+  if (batch.reset)
+    note('the cursor is too old, or of another cluster or key, so all conversations follow');
   for (const { id, status, version } of batch.changes) {
     const word = STATUS_WORDS[status].padEnd(STATUS_WORDS.active.length);
     print(`${word}  ${style('bold', oneLine(id))}  ${style('dim', `version ${version}`)}`);

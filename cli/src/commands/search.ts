@@ -54,7 +54,7 @@ export function search(program: Command): void {
     const isRecent = found.source === 'recent';
     const hasOlder = isRecent && found.results.some(({ messages }) => messages.length === RECENT_MESSAGES_MAX);
     // A script hears only of what it may have missed.
-    if (isJson(command) && !isRecent && found.searched.complete && found.skipped === 0 && !found.isCut) return;
+    if (isJson(command) && !isRecent && found.searched.complete && !found.isCut) return;
     note(`${isRecent ? 'There is no archive. ' : ''}${reachOf(found, since)}`);
     if (hasOlder) note(`A conversation shows its newest ${RECENT_MESSAGES_MAX} matches; 'fastpaca why ID PHRASE' shows all.`);
   });

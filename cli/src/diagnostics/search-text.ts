@@ -9,7 +9,7 @@ export const RECENT_MESSAGES_MAX = 3;
 
 /** How far the search looked, in sentences. */
 export function reachOf(found: Found, since?: string): string {
-  const { source, searched, more, skipped, isArchiveDown, isCut } = found;
+  const { source, searched, more, isArchiveDown, isCut } = found;
   const { contexts, partly, back_to: backTo } = searched;
   const isComplete = searched.complete && (source !== 'recent' || more === null);
   const count = contexts === 1 ? 'the one conversation' : counted(contexts, 'conversation');
@@ -36,8 +36,7 @@ export function reachOf(found: Found, since?: string): string {
         `In ${partly.toLocaleString('en')} of them only the newest messages were searched.`,
     ],
   };
-  const ids = skipped > 0 && `This search skips ${counted(skipped, 'single id')} of the key.`;
-  return [...sentences[source], ids].filter(Boolean).join(' ');
+  return sentences[source].filter(Boolean).join(' ');
 }
 
 export function firstMatch(text: string, phrases: readonly string[]): Match | undefined {

@@ -7,7 +7,7 @@ import type { Client } from '../../../sdk/src/client/client.ts';
 import { FastpacaError, hasCode } from '../../../sdk/src/client/errors.ts';
 import { metadataFilters } from '../../../sdk/src/client/pages.ts';
 import type { Access } from '../../../sdk/src/client/types.ts';
-import { coversPattern, scopeWithin } from '../../../src/base/rights.ts';
+import { coversContext, coversPattern, scopeWithin } from '../../../src/base/rights.ts';
 
 type Answers = components['schemas']['Answers'];
 
@@ -58,8 +58,6 @@ export interface Found {
   readonly source: 'recall' | 'archive' | 'recent';
   readonly results: readonly Result[];
   readonly searched: Answers['searchRecent']['searched'];
-  /** Single ids of the key, which only recall reaches. */
-  readonly skipped: number;
   readonly isArchiveDown?: boolean;
   /** Recall has more passages than its largest answer holds. */
   readonly isCut?: boolean;
@@ -67,10 +65,11 @@ export interface Found {
   readonly more: (() => Promise<Found>) | null;
 }
 
-/** The prefixes that have another page, each with its cursor. */
-type Cursors = ReadonlyMap<string, string | null>;
+/** Null before the first page, and after the last. */
+type Cursor = string | null;
 
 const UNSEARCHED = { contexts: 0, partly: 0, back_to: null, complete: true };
+const NOTHING: Found = { source: 'recent', results: [], searched: UNSEARCHED, more: null };
 
 /** Throws FastpacaError. */
 export async function findMessages(search: Search): Promise<Found> {
@@ -87,20 +86,14 @@ export async function findMessages(search: Search): Promise<Found> {
 
 /** Conversations by their id or metadata. An empty `q` matches all. */
 export function findConversations(search: Search): Promise<Found> {
-  return fromRecent(search, 'metadata', ...start(search));
+  return fromRecent(search, 'metadata', NOTHING, null);
 }
 
-/** The key's prefixes and ids in the scope. The literal searches take one prefix a call, and no ids. */
-export function reachable({
-  access,
-  context,
-  prefix = '',
-}: Pick<Search, 'access' | 'context' | 'prefix'>): ReturnType<typeof scopeWithin> {
-  if (context === undefined) return scopeWithin(access, prefix);
-  if (!context.startsWith(prefix)) return { prefixes: [], ids: [] };
-  const { prefixes, ids } = scopeWithin(access, context);
-  const isAsked = (each: string): boolean => each === context;
-  return { prefixes: prefixes.filter(isAsked), ids: ids.filter(isAsked) };
+/** Whether the key covers any id in the scope. */
+export function isReachable({ access, context, prefix = '' }: Search): boolean {
+  if (context !== undefined) return context.startsWith(prefix) && coversContext(access, context);
+  const { prefixes, ids } = scopeWithin(access, prefix);
+  return prefixes.length + ids.length > 0;
 }
 
 export function isForRecall({ access, q, context, prefix, metadata = {} }: Search): boolean {
@@ -141,80 +134,67 @@ export async function recall(
     source: 'recall',
     results,
     searched: { ...UNSEARCHED, ...answer.searched },
-    skipped: 0,
     isCut,
     more,
   };
 }
 
-function start(search: Search): [Found, Cursors] {
-  const { prefixes, ids } = reachable(search);
-  return [
-    { source: 'recent', results: [], searched: UNSEARCHED, skipped: ids.length, more: null },
-    new Map(prefixes.map((prefix) => [prefix, null])),
-  ];
-}
-
 async function findLiterally(search: Search): Promise<Found> {
-  const [nothing, cursors] = start(search);
-  if (cursors.size === 0) {
-    if (nothing.skipped === 0) return nothing;
-    const message = 'A search for a phrase needs a key with a prefix of ids. Leave out the quotes.';
-    throw new FastpacaError(message, { code: 'invalid_request' });
-  }
+  if (!isReachable(search)) return NOTHING;
   try {
-    return await fromArchive(search, nothing, cursors);
+    return await fromArchive(search, NOTHING, null);
   } catch (error) {
     const isArchiveDown = search.survivesOutage === true && hasCode(error, 'archive_unavailable');
     if (!isArchiveDown && !hasCode(error, 'archive_off')) throw error;
-    return fromRecent(search, 'messages', { ...nothing, isArchiveDown }, cursors);
+    return fromRecent(search, 'messages', { ...NOTHING, isArchiveDown }, null);
   }
 }
 
 /**
- * Reads the next pages of each prefix, from the archive or, with `target`, from the recent
- * conversations. Returns their results, and the new cursors.
+ * Reads the next pages, from the archive or, with `target`, from the recent conversations. Returns
+ * their results, and the next cursor.
  */
 async function step<Page extends Answers['searchMessages' | 'searchRecent']>(
   search: Search,
-  cursors: Cursors,
+  from: Cursor,
   target?: 'messages' | 'metadata',
-): Promise<{ pages: Page[]; next: Cursors }> {
+): Promise<{ pages: Page[]; next: Cursor }> {
   const path = target === undefined ? '/search' : '/search/recent';
   const isEnough = (count: number, requests: number): boolean =>
     target === undefined ? count >= search.limit : count > 0 || requests === REQUESTS_MAX;
   const pages: Page[] = [];
-  const next = new Map<string, string>();
   const { client, q, metadata, since, until, signal } = search;
   const limit = Math.min(search.limit, PAGE_MAX);
   const common = { q: q || null, in: target, since, until, limit, ...metadataFilters(metadata) };
   // A context is asked for as a prefix, which longer ids have too.
+  const prefix = search.context || search.prefix || null;
   const isAsked = ({ context }: { context: string }): boolean =>
     (search.context ?? context) === context;
-  for (let [prefix, cursor] of cursors) {
-    for (let count = 0, requests = 0; !isEnough(count, requests); requests++) {
-      const query = { ...common, prefix: prefix || null, cursor };
-      const page: Page = await client.request<Page>({ path, query, signal });
-      const results = page.results.filter(isAsked);
-      pages.push({ ...page, results });
-      count += results.length;
-      cursor = page.next_cursor;
-      if (cursor === null) break;
-    }
-    if (cursor !== null) next.set(prefix, cursor);
+  let cursor = from;
+  for (let count = 0, requests = 0; !isEnough(count, requests); requests++) {
+    const page: Page = await client.request<Page>({
+      path,
+      query: { ...common, prefix, cursor },
+      signal,
+    });
+    const results = page.results.filter(isAsked);
+    pages.push({ ...page, results });
+    count += results.length;
+    cursor = page.next_cursor;
+    if (cursor === null) break;
   }
-  return { pages, next };
+  return { pages, next: cursor };
 }
 
-async function fromArchive(search: Search, before: Found, cursors: Cursors): Promise<Found> {
-  const { pages, next } = await step<Answers['searchMessages']>(search, cursors);
-  const hits = pages.flatMap((page) => page.results).toSorted((a, b) => b.score - a.score);
+async function fromArchive(search: Search, before: Found, from: Cursor): Promise<Found> {
+  const { pages, next } = await step<Answers['searchMessages']>(search, from);
+  const hits = pages.flatMap((page) => page.results);
   const results = new Map(before.results.map((result) => [result.context, result]));
   for (const { context, ...hit } of hits) {
     const messages = [...(results.get(context)?.messages ?? []), hit];
     results.set(context, { context, fields: [], messages });
   }
-  const more = next.size === 0 ? null : () => fromArchive(search, found, next);
+  const more = next === null ? null : () => fromArchive(search, found, next);
   const found: Found = { ...before, source: 'archive', results: [...results.values()], more };
   return found;
 }
@@ -223,9 +203,9 @@ async function fromRecent(
   search: Search,
   target: 'messages' | 'metadata',
   before: Found,
-  cursors: Cursors,
+  from: Cursor,
 ): Promise<Found> {
-  const { pages, next } = await step<Answers['searchRecent']>(search, cursors, target);
+  const { pages, next } = await step<Answers['searchRecent']>(search, from, target);
   const searched = { ...before.searched };
   for (const { searched: page, next_cursor: cursor } of pages) {
     searched.contexts += page.contexts;
@@ -235,7 +215,7 @@ async function fromRecent(
     if (cursor === null && !page.complete) searched.complete = false;
   }
   const results = [...before.results, ...pages.flatMap((page) => page.results)];
-  const more = next.size === 0 ? null : () => fromRecent(search, target, found, next);
+  const more = next === null ? null : () => fromRecent(search, target, found, next);
   const found: Found = { ...before, results, searched, more };
   return found;
 }
