@@ -64,18 +64,20 @@ function failuresCell({ name, failed_calls: failed }: App): Html {
   return html`<span class="ways"><a class="bad" href=${link} aria-label=${counted(failed, 'failed call')}>${numberOf(failed)}</a></span>`;
 }
 
-function costCell({ name, total, settings, unpriced_models: unpriced = [] }: App): Html {
+function costCell(app: App): Html {
+  const { name, total, settings, limit_reached: isReached, unpriced_models: unpriced = [] } = app;
   const limit = settings.max_usd_per_day;
   const link = linkTo(['costs'], { [APP_FILTER]: name, period: TODAY });
   const cost = html`<a href=${link}>${costText(total)}</a>`;
   if (limit === undefined)
     return html`<div class="ways">${cost}<div class="quiet">No limit</div></div>`;
-  const uncounted = total.unpriced_calls + total.unmeasured_calls;
+  const { unpriced_calls: unpricedCalls, unmeasured_calls: unmeasured } = total;
   return html`<div class="ways">
     ${cost} of ${moneyText(limit)}
-    <meter aria-label="Used of the daily limit" value=${total.priced_usd} max=${limit} high=${limit * NEAR_LIMIT} />
-    ${total.priced_usd >= limit && html`<div class="bad">Limit reached: calls are refused</div>`}
-    ${uncounted > 0 && html`<div class="warn">${counted(uncounted, 'call')} of unknown cost</div>`}
+    <meter aria-label="Used of the daily limit" value=${isReached ? limit : total.priced_usd} max=${limit} high=${limit * NEAR_LIMIT} />
+    ${isReached && html`<div class="bad">Limit reached: calls are refused</div>`}
+    ${unmeasured > 0 && html`<div class="warn">The limit also counts an estimate for ${counted(unmeasured, 'unmeasured call')}.</div>`}
+    ${unpricedCalls > 0 && html`<div class="warn">${counted(unpricedCalls, 'call')} of unknown cost</div>`}
     ${unpriced.length > 0 && html`<div class="warn">No price for ${unpriced.join(', ')}: the limit does not count these calls. Add prices in <code>FASTPACA_PRICES_FILE</code>.</div>`}
   </div>`;
 }

@@ -878,6 +878,8 @@ export interface components {
                     total?: components["schemas"]["PricedSum"];
                     /** Failed or lost calls of those contexts. */
                     failed_calls?: number;
+                    /** This node now refuses its calls for max_usd_per_day, whatever the time range. */
+                    limit_reached?: boolean;
                 }[];
                 has_more: boolean;
             };
@@ -904,7 +906,7 @@ export interface components {
                 cursor: string;
                 /** The next page can be read at once. */
                 has_more: boolean;
-                /** The reader has not caught up for two days, or the cluster was restored. This is the first page of cursor=0. */
+                /** The reader has not caught up for two days, the cluster was restored, or the credential has other patterns. This is the first page of cursor=0. */
                 reset?: true;
                 /** Some Raft groups cannot be read now. Their changes come with later pages. */
                 delayed?: true;

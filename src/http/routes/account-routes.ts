@@ -1,4 +1,5 @@
 /** The lists of tenants and of applications, with their costs. */
+import { inTurns } from '../../base/in-turns.ts';
 import { TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { closed } from '../../base/validation.ts';
 import type { AppSettings } from '../../config/apps-file.ts';
@@ -7,18 +8,21 @@ import { countUncovered, emptyAccount, type Account, renderSum } from '../../cat
 import { assertPrefix } from '../hooks/rights.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { PRICED_SUM } from './call-schemas.ts';
+import { dailyLimitOf } from './daily-limit.ts';
 import { count, listOf, text, withOptional } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 const TENANTS_DEFAULT = 100;
 const ACCOUNTS_MAX = 1000;
+/** Model calls wait for readings of the bill in the same queue, which runs four. */
+const LIMITS_AT_ONCE = 2;
 
 const QUERY = {
   ...TIME_RANGE,
   costs: {
     type: 'boolean',
     default: true,
-    description: 'false leaves out total and failed_calls.',
+    description: 'false leaves out total, failed_calls and limit_reached.',
   },
 } as const;
 const LIMIT = { type: 'integer', minimum: 1, maximum: ACCOUNTS_MAX } as const;
@@ -56,7 +60,16 @@ const APP = {
   },
 } as const;
 
-export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: ApiRouteDeps): void {
+const APP_COSTS = {
+  ...COSTS,
+  limit_reached: {
+    type: 'boolean',
+    description: 'This node now refuses its calls for max_usd_per_day, whatever the time range.',
+  },
+} as const;
+
+export function mountAccountRoutes(api: Api, deps: ApiRouteDeps): void {
+  const { bill, apps, sender, clientOf } = deps;
   const listTenants = operation({
     call: { name: 'listTenants', on: 'cluster', rights: ['admin', 'read'], lane: 'long' },
     tag: 'access',
@@ -92,7 +105,7 @@ export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: A
     query: { ...QUERY, limit: { ...LIMIT, default: ACCOUNTS_MAX } },
     success: {
       200: closed({
-        apps: listOf(withOptional(APP, COSTS)),
+        apps: listOf(withOptional(APP, APP_COSTS)),
         has_more: { type: 'boolean' },
       }),
     },
@@ -107,11 +120,14 @@ export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: A
     // The file may name the applications of other tenants.
     const isOperator = request.byOperator === true;
     const all = isOperator && !hasMore ? withUnused(accounts, apps.names()) : accounts;
-    const listed = all.slice(0, limit).map((account) => {
+    const page = all.slice(0, limit);
+    const refused = costs ? await atTheirLimits(request.grant.tenant, page, deps) : null;
+    const listed = page.map((account) => {
       const settings = apps.of(account.name);
       const has = { ttl: Boolean(settings.ttlSeconds), policy: settings.policy !== undefined };
       return {
         ...renderAccount(account, costs),
+        limit_reached: refused?.has(account.name),
         settings: renderSettings(settings, isOperator),
         uncovered: countUncovered(account, has),
         unpriced_models: account.unpricedModels ?? [],
@@ -119,6 +135,18 @@ export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: A
     });
     return sender.sendValue(reply, 200, { apps: listed, has_more: hasMore || all.length > limit });
   });
+}
+
+async function atTheirLimits(
+  tenant: string,
+  accounts: readonly Account[],
+  deps: ApiRouteDeps,
+): Promise<Set<string>> {
+  const names = new Set<string>();
+  await inTurns(accounts, LIMITS_AT_ONCE, async ({ name }) => {
+    if ((await dailyLimitOf({ tenant, app: name }, deps)) === 'reached') names.add(name);
+  });
+  return names;
 }
 
 function withUnused(accounts: readonly Account[], names: readonly string[]): Account[] {

@@ -8,17 +8,30 @@ import { appNameOf } from './app-calls.ts';
 /** The longest wait for a reading of the bill, by `if_store_fails`. */
 const WAIT_MS = { answer: 280, fail: 3000 } as const;
 
+/**
+ * The one rule for the refusal and for GET /v1/apps. `unknown`: this node has not read the bill yet.
+ * Null without a limit.
+ */
+export async function dailyLimitOf(
+  { tenant, app }: { readonly tenant: string; readonly app: string },
+  { apps, dailySpend }: Pick<ApiRouteDeps, 'apps' | 'dailySpend'>,
+): Promise<'reached' | 'below' | 'unknown' | null> {
+  const { maxUsdPerDay: max, ifStoreFails } = apps.of(app);
+  if (max === undefined || dailySpend === undefined) return null;
+  const usd = await dailySpend.usdToday(tenant, app, WAIT_MS[ifStoreFails]);
+  if ((usd ?? 0) >= max) return 'reached';
+  return usd === null ? 'unknown' : 'below';
+}
+
 /** Throws ApiError: rate_limited, timeout. */
 export async function assertBelowDailyLimit(
   request: FastifyRequest,
-  { apps, dailySpend }: ApiRouteDeps,
+  deps: ApiRouteDeps,
   appName = appNameOf(request).appName,
 ): Promise<void> {
-  if (appName === undefined || dailySpend === undefined) return;
-  const { maxUsdPerDay: max, ifStoreFails } = apps.of(appName);
-  if (max === undefined) return;
-  const usd = await dailySpend.usdToday(request.grant.tenant, appName, WAIT_MS[ifStoreFails]);
-  if ((usd ?? 0) >= max) {
+  if (appName === undefined) return;
+  const limit = await dailyLimitOf({ tenant: request.grant.tenant, app: appName }, deps);
+  if (limit === 'reached') {
     // The caller may lack the right to read the bill, so the message has no amount.
     throw new ApiError(
       'rate_limited',
@@ -27,7 +40,7 @@ export async function assertBelowDailyLimit(
       Math.ceil((DAY_MS - (Date.now() % DAY_MS)) / 1000),
     );
   }
-  if (usd === null && ifStoreFails === 'fail') {
+  if (limit === 'unknown' && deps.apps.of(appName).ifStoreFails === 'fail') {
     throw new ApiError(
       'timeout',
       `The application ${appName} has a daily limit, and this node has not read its bill yet. Retry.`,

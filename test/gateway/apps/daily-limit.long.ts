@@ -6,6 +6,7 @@ import { after, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import Anthropic from '@anthropic-ai/sdk';
 import OpenAI from 'openai';
+import type { AppsPage } from '../../../sdk/src/index.ts';
 import { DAY_MS } from '../../../src/base/time.ts';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
@@ -90,6 +91,9 @@ test('a call without usage counts by its tokens, on other nodes too', async () =
     await call(`${first.url}/v1/apps/${app}/chat/completions`, 'POST', QUESTION, AS_A);
     await call(`${third.url}/v1/costs`, 'GET', undefined, AS_A);
     assert.equal((await chat(app, { node: third })).status, status);
+    const { json: page } = await call(`${third.url}/v1/apps`, 'GET', undefined, AS_A);
+    const listed = (page as AppsPage).apps.find(({ name }) => name === app);
+    assert.deepEqual([listed?.total?.priced_usd, listed?.limit_reached], [cost, status === 429]);
   }
 });
 

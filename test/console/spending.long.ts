@@ -1,0 +1,42 @@
+/** Where the bill alone would mislead: a daily limit that is reached, and the cost of a person. */
+import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { bearer } from '../access/setup.ts';
+import { newDirectory } from '../storage/stores.ts';
+import { json, say, startModel } from '../support/model/index.ts';
+import { call } from '../support/processes.ts';
+import { ConsoleBrowser, KEY } from './setup.ts';
+
+const model = await startModel();
+const apps = join(newDirectory(), 'apps.json');
+await writeFile(apps, JSON.stringify({ '*': { max_usd_per_day: 5 } }));
+const browser = await ConsoleBrowser.start(1, {
+  FASTPACA_UPSTREAM_URL: model.url,
+  FASTPACA_APPS_FILE: apps,
+});
+after(() => browser.stop());
+const { client } = browser;
+const { url } = browser.cluster.node(0);
+
+/** `cost` null: the model sends no usage. Resolves to the status. */
+async function ask(base: string, cost: number | null, user?: string): Promise<number> {
+  const choices = [{ message: { role: 'assistant', content: 'Hello' }, finish_reason: 'stop' }];
+  model.next.splice(0, 1, (seen) =>
+    cost === null ? json(seen, { choices }) : say(seen, 'Hello', { usage: { cost } }),
+  );
+  const body = { model: 'gpt-4o', user, messages: [{ role: 'user', content: `Hi for ${cost}` }] };
+  return (await call(`${url}/v1/${base}/chat/completions`, 'POST', body, bearer(KEY))).status;
+}
+
+test('a limit is shown as reached when calls are refused, also below it by the bill', async () => {
+  for (const cost of [4.999_999, null]) assert.equal(await ask('apps/hasty', cost), 200);
+  assert.equal(await ask('apps/hasty', 0), 429);
+  for (const cost of [4, null, 0]) assert.equal(await ask('apps/calm', cost), 200);
+  await browser.inAllViews('limit', '#/applications', async (page) => {
+    const rowOf = (name: string) => page.getByRole('row', { name }).innerText();
+    assert.match(await rowOf('hasty'), /Limit reached.*1 unmeasured call/s);
+    assert.doesNotMatch(await rowOf('calm'), /Limit reached/);
+  });
+});
