@@ -12,6 +12,7 @@ import { FirstSteps } from './first-steps.ts';
 import { rowOf, rowTable, type Row } from './list-rows.ts';
 import { useLiveList } from './live-list.ts';
 import { PersonBar } from '../people/bar.ts';
+import { PersonCost } from '../people/cost.ts';
 import { byMetadata, linkToPerson, USER_ID } from '../people/link.ts';
 import { go, linkTo, linkWith, METADATA } from '../route.ts';
 import { entered, filterChip, More, problem, useFollowed, valueOf, Waiting, type Html } from '../ui.ts';
@@ -108,8 +109,9 @@ function costOf(filters: Filters): Html | null {
   // No filter finds the first context of a family.
   if (chosen.length === 0 || FAMILY in filters) return null;
   const own = { ...Object.fromEntries(chosen), ...(prefix && { prefix }) };
+  if (USER_ID in own && !(SESSION in own)) return html`<${PersonCost} key=${JSON.stringify(own)} filter=${own} />`;
   const subagents = ofSubagents(own);
-  const [all, subject] = subagents === null ? [[own], 'user' in filters ? 'the conversations with this user_id' : 'these conversations'] : [[own, subagents], 'this session'];
+  const [all, subject] = subagents === null ? [[own], 'these conversations'] : [[own, subagents], 'this session'];
   return html`<${SelectionCost} key=${JSON.stringify(own)} filters=${all} subject=${subject} />`;
 }
 

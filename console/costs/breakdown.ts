@@ -92,7 +92,9 @@ function ByMetadata({ filter }: { readonly filter: Query }): Html {
 async function loadFields(signal: AbortSignal): Promise<string[]> {
   const query = { order: 'updated_at', limit: SAMPLE };
   const { contexts } = await call<{ contexts: ContextInfo[] }>('/contexts', { query, signal });
-  const fields = contexts.flatMap(({ metadata }) => Object.entries(metadata));
+  const fields = contexts.flatMap(({ metadata, retained }) =>
+    Object.entries({ ...metadata, ...retained }),
+  );
   const uses = Map.groupBy(fields, ([name, value]) => typeof value !== 'object' && name);
   return [...uses].toSorted(([, a], [, b]) => b.length - a.length).flatMap(([name]) => name || []);
 }

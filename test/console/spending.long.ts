@@ -40,3 +40,33 @@ test('a limit is shown as reached when calls are refused, also below it by the b
     assert.doesNotMatch(await rowOf('calm'), /Limit reached/);
   });
 });
+
+test("a person's cost has all her own conversations, and no call of a shared room", async () => {
+  await client.context('named').update({ metadata: { user_id: 'ada' } });
+  await ask('contexts/named', 1);
+  // Only the store knows whose these are. They fill more than one page of the list.
+  const message = { role: 'user', parts: [{ type: 'text', text: 'Hello' }] };
+  const headers = { 'fastpaca-user': 'ada' };
+  const chats = Array.from({ length: 60 }, async (_, i) => {
+    const path = `/contexts/own-${i}/messages`;
+    await client.request({ method: 'POST', path, body: { message, create: true }, headers });
+    await client.context(`own-${i}`).usage({ version: 1, model: 'gpt-4o', input_tokens: 40_000 });
+  });
+  await Promise.all(chats);
+  await client.deleteContext('own-0');
+  await client.deleteContext('own-1', { purge: true });
+  await client.context('room').update({ metadata: { title: 'General' } });
+  await ask('contexts/room', 100, 'ada');
+  await ask('contexts/room', 200, 'bob');
+
+  await browser.inAllViews('person-cost', '#/conversations?user=ada', async (page) => {
+    const line = await page.getByRole('status').filter({ hasText: 'Cost of' }).innerText();
+    assert.match(line, /^Cost of ada: \$6\.90, for 60 model calls\. This leaves out erased/);
+  });
+  await browser.inOneView('#/conversations?user=ada', KEY, async (page) => {
+    await page.getByRole('link', { name: '$6.90' }).click();
+    assert.match(await page.locator('.cost-totals').innerText(), /\$6\.90\s+60 model calls/);
+    await page.goto(`${url}/console/#/conversations?user=bob`);
+    await page.getByText('Cost of bob: $0.00, for 0 model calls.').waitFor();
+  });
+});
