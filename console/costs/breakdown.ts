@@ -3,7 +3,6 @@ import type { ContextInfo } from 'client/types.ts';
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { scopeOf } from '../access.ts';
 import { call } from '../api.ts';
 import { metadataText } from '../conversations/context-facts.ts';
 import { go, linkTo, linkWith, METADATA, route } from '../route.ts';
@@ -91,11 +90,11 @@ function ByMetadata({ filter }: { readonly filter: Query }): Html {
 
 /** Fields of some recent conversations, the most frequent first. */
 async function loadFields(signal: AbortSignal): Promise<string[]> {
-  const [prefix] = scopeOf('').prefixes;
-  if (prefix === undefined) return [];
-  const query = { prefix, order: 'updated_at', limit: SAMPLE };
+  const query = { order: 'updated_at', limit: SAMPLE };
   const { contexts } = await call<{ contexts: ContextInfo[] }>('/contexts', { query, signal });
-  const fields = contexts.flatMap(({ metadata }) => Object.entries(metadata));
+  const fields = contexts.flatMap(({ metadata, retained }) =>
+    Object.entries({ ...metadata, ...retained }),
+  );
   const uses = Map.groupBy(fields, ([name, value]) => typeof value !== 'object' && name);
   return [...uses].toSorted(([, a], [, b]) => b.length - a.length).flatMap(([name]) => name || []);
 }

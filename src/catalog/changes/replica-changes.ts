@@ -17,6 +17,7 @@ import {
   tenantOf,
   type ContextStatus,
 } from '../../contexts/index.ts';
+import { isInScope } from '../../queries/index.ts';
 import { DamageError, VoidRowsError } from '../../storage/index.ts';
 import { headerOf, keyPages, rowsOf, type Storage } from '../../storage/index.ts';
 import type { GroupRouter } from '../all-groups.ts';
@@ -217,7 +218,7 @@ export class ReplicaChanges {
       if (tenantOf(context) !== tenantOf(prefix)) continue;
       const matches = terms.length === 0 || match?.has(context) === true;
       const reader = { matches, mayBePurged, person };
-      const change = context.startsWith(prefix) ? this.#reportOf(group, context, reader) : null;
+      const change = isInScope(followed, context) ? this.#reportOf(group, context, reader) : null;
       yield { change, place: { index: at } };
     }
   }
