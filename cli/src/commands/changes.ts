@@ -97,7 +97,8 @@ function printFrames(batch: ChangeBatch): void {
 }
 
 function printLines(batch: ChangeBatch): void {
-  if (batch.reset) note('the cursor is too old, or of another cluster or key, so all conversations follow');
+  if (batch.reset)
+    note('the cursor is too old, or of another cluster or key, so all conversations follow');
   for (const { id, status, version, left } of batch.changes) {
     const said = left && status !== 'purged' ? 'left' : STATUS_WORDS[status];
     const word = said.padEnd(STATUS_WORDS.active.length);
