@@ -69,7 +69,7 @@ describe('search without Postgres', { concurrency: 2 }, () => {
     assert.deepEqual(await places('"on Friday" --tenant trips --context a-1'), ['a-1#1']);
     assert.deepEqual(await places(`Lisb ${ada}`), ['a-1#1']);
     assert.deepEqual(await places('flight --tenant trips -m plan='), ['b-1#1']);
-    assert.match(await output('support', 'search "of acme"'), /^chat /m);
+    assert.match(await output('support', 'search "Be brief"'), /^chat /m);
   });
 
   test('without a scope all words must occur, and a note says what was searched', async () => {

@@ -152,11 +152,15 @@ test('a token with a shared room lists, searches and follows it beside her own c
       listed.map(({ id }) => id),
       own,
     );
-    const found = (await ask('GET', '/search/recent?q=hello')).json['results'] as {
-      context: string;
-    }[];
-    assert.deepEqual(found.map(({ context }) => context).toSorted(), own);
   }
+  const found: string[] = [];
+  for (let next: unknown = ''; next !== null;) {
+    const path = `/search/recent?q=hello&limit=4${next && `&cursor=${next}`}`;
+    const { json } = await cluster.as(invited)('GET', path);
+    found.push(...(json['results'] as { context: string }[]).map(({ context }) => context));
+    next = json['next_cursor'];
+  }
+  assert.deepEqual(found.toSorted(), own);
 
   const before = await pages(alone, '0');
   const socket = await openSocket(t, feedAt(1, `?cursor=${before.cursor}`), invited);
