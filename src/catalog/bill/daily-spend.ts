@@ -1,6 +1,7 @@
 /**
  * Cache of each application's bill for the current UTC day, for its daily limit. Only calls and
- * GET /v1/apps start readings, so an idle application costs nothing. By the age of the last reading, a call:
+ * GET /v1/apps start readings, so an idle application costs nothing. By the age of the last
+ * reading, a call:
  *
  *   below REFRESH_MS   uses it
  *   below AGE_MAX_MS   uses it, and starts the next one
