@@ -358,6 +358,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/contexts/rooms.test.ts',
     test: "a backend's channel is not its only speaker's",
   },
+  'pattern-covers-all': {
+    source: 'src/queries/id-scope.ts',
+    from: 'patterns.ids.includes(id)',
+    to: 'true',
+    file: 'test/catalog/patterns.test.ts',
+    test: 'pages and streams of several patterns report no change or purge of another context',
+  },
   'leftovers-unnamed': {
     source: 'src/contexts/records/people/leftovers.ts',
     from: 'return mayHaveWords && (isOpener || hasSetMetadata);',
