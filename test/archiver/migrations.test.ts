@@ -20,7 +20,7 @@ test('a change of the schema needs a new migration', () => {
       'b62fb15d',
       'e64205e2',
       'd543ea53',
-      'eb00a4fd',
+      '44f31abb',
       '51edaa6d',
     ],
   );

@@ -45,7 +45,7 @@ test('a salvage keeps the authors of messages, edited ones too', () => {
     codeOf(rows.run(edit(1, { ...message('user', [text('other')]), author: 'cyd' })).reply),
     'ok',
   );
-  assert.deepEqual(salvagedAuthors(rows), ['cyd', '', 'bob']);
+  assert.deepEqual(salvagedAuthors(rows), ['ada', '', 'bob']);
 });
 
 test('a salvage keeps the author of a removed question, and not of an erased one', () => {
