@@ -108,8 +108,6 @@ export const SCHEMA_VERSION = MIGRATIONS.length;
 /** The schema at which a rolling upgrade begins. Its views serve until facts/backfill.ts switches them. */
 const ROLLING_SCHEMA = 7;
 const FOLDING_SCHEMA = MIGRATIONS.indexOf(FOLDED_WORDS) + 1;
-/** A node that may not migrate works from this schema on. It needs nothing of later migrations. */
-const SCHEMA_VERSION_MIN = FOLDING_SCHEMA;
 
 /**
  * Migrates the schema, or checks its version, and claims the archive for the cluster. An advisory lock serializes nodes
@@ -153,8 +151,8 @@ async function migrate(client: Client): Promise<void> {
 async function checkVersion(client: Client): Promise<void> {
   const found = await client.query<{ there: boolean }>(`SELECT to_regclass('fastpaca_migrations') IS NOT NULL AS there`);
   const current = found.rows[0]?.there === true ? await schemaVersion(client) : 0;
-  if (current < SCHEMA_VERSION_MIN) {
-    throw new ArchiveSetupError(`the archive's schema has version ${current} and this program needs ${SCHEMA_VERSION_MIN}; start one node with MIGRATE_ON_BOOT=true`);
+  if (current < SCHEMA_VERSION) {
+    throw new ArchiveSetupError(`the archive's schema has version ${current} and this program needs ${SCHEMA_VERSION}; start one node with MIGRATE_ON_BOOT=true`);
   }
 }
 

@@ -108,9 +108,9 @@ test('a reported call has the person of its report, whenever that comes', async 
   await room.ask('bob');
   await room.report('bob');
   await room.answer('');
-  await room.report('');
   await room.report('ada', version);
-  await room.hasAuthors('bob', null, 'ada');
+  await room.report('');
+  await room.hasAuthors('bob', 'ada', null);
 });
 
 test("a tenant's role gets the column, and only a query that uses it reads messages", async () => {

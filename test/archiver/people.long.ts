@@ -106,7 +106,8 @@ test('SQL follows authors, edits and erasures, and the owner until others write'
   await send('POST', 'edited/messages', { message: { role: 'assistant', content: 'Yes' } });
   await untilAuthors('edited', ['dan', 'dan', null]);
   await send('PUT', 'edited/messages/1', { message: said('eve~5') }, 'eve~5');
-  await untilAuthors('edited', ['eve~5', 'dan', null]);
+  await untilRows(postgres, `SELECT author FROM transcripts WHERE text LIKE '%eve~5%'`, [['dan']]);
+  await say('edited', 'fay');
   await untilLabels('edited', null, null);
   await send('DELETE', 'edited/messages/1?erase=true');
   await until('the erasure', async () => !(await send('GET', 'edited')).json['erasing']);

@@ -10,7 +10,17 @@ import { authoredAnswer } from '../../src/reads/share.ts';
 import { People } from '../../src/service/people.ts';
 import * as made from '../support/contexts-fixture.ts';
 import { assistant, system, user } from '../support/contexts-fixture.ts';
-import { edit, fresh, json, named, older, room, type Store } from './models/people.ts';
+import {
+  anonymous,
+  edit,
+  fresh,
+  json,
+  named,
+  older,
+  repeat,
+  room,
+  type Store,
+} from './models/people.ts';
 import { stepOf } from './models/restores.ts';
 
 const TITLE = { title: 'My diagnosis' };
@@ -106,6 +116,25 @@ const ERASURES: Record<string, [() => Store, string, person?: string]> = {
   ],
   "the gateway's fields are its only metadata": [() => hers({ app: 'shop' }).say('bob'), '1,2'],
   'she has set its title': [() => room().put('cy', TITLE), 'nothing, named', 'cy'],
+  'a moderator has renamed an empty room': [
+    () => byBackend().put('cy', TITLE),
+    'nothing, named',
+    'cy',
+  ],
+  'a moderator has edited its prompt': [
+    () => after(byBackend(), 'cy', edit('cy', 1)),
+    'nothing, named',
+    'cy',
+  ],
+  'Bob has only rewound it': [
+    () => after(hers(), 'bob', made.append([], { rewindTo: 1 })),
+    'purged',
+  ],
+  'Bob votes after she has claimed an anonymous chat': [
+    () => vote(repeat(anonymous(), 'ada'), 'bob', 2),
+    'nothing, named',
+  ],
+  'Bob votes before that': [() => repeat(vote(anonymous(), 'bob', 2), 'ada'), 'nothing, named'],
   'a moderator has edited': [() => after(room(), 'cy', edit('cy', 2)), 'nothing, named', 'cy'],
   'her message was moderated': [() => after(room(), 'cy', edit('cy', 1)), '1'],
   "she has voted on Bob's message": [() => vote(room(), 'ada', 2), '1, named'],
@@ -176,6 +205,11 @@ test('her fork of a room is hers until another person writes in it', async () =>
   assert.equal(await erase(forked(), 'bob', 'f'), '2');
   const joined = after(forked(), 'bob', inFork(made.append([{ ...user(), author: 'bob' }])));
   assert.equal(await erase(joined, 'cy', 'f'), 'nothing, named');
+});
+
+test('the fork of her chat is named, even if a vote has made that shared', async () => {
+  const store = vote(fresh().put('ada', TITLE).say('', user()), 'cy', 1).fork('', null);
+  assert.equal(await erase(store, 'ada', 'f'), 'nothing, named');
 });
 
 test('a restore keeps the editors and the leftovers of a room', async () => {

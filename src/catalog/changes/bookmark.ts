@@ -5,7 +5,7 @@
 import { createCipheriv, createDecipheriv, hash, randomBytes } from 'node:crypto';
 import { list, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
 import { GROUP_COUNT } from '../../base/constants.ts';
-import { RESERVED_MS, tenantOf } from '../../contexts/index.ts';
+import { RESERVED_MS, storedId, tenantOf } from '../../contexts/index.ts';
 import { isCursorOf, readCursor, writeCursor, type ListSelection } from '../../queries/index.ts';
 
 const CIPHER = 'aes-256-gcm';
@@ -116,7 +116,9 @@ function queryOf({ prefix, patterns, terms }: Followed): unknown {
 /** The reader's queries before its one prefix became several patterns, or the reverse. */
 function formerQueries({ prefix, patterns, terms }: Followed): unknown[] {
   if (patterns !== undefined)
-    return patterns.prefixes.map((one) => queryOf({ prefix: one, terms }));
+    return [storedId(tenantOf(prefix), ''), ...patterns.prefixes].map((one) =>
+      queryOf({ prefix: one, terms }),
+    );
   return [queryOf({ prefix, patterns: { prefixes: [], ids: [] }, terms })];
 }
 

@@ -43,7 +43,7 @@ export type Table =
   | 'archiveState' // context and key are ''. The group's positions in the archive (archive-journal.ts)
   | 'archiveJournal' // the context is '', the key a number. A recent flush or erasure (archive-journal.ts)
   | 'erased' // key ''. The messages whose erasure is complete (erasures.ts)
-  | 'author' // key the id of a person as JSON. She has written here, and is not the owner (people/authors.ts)
+  | 'author' // key the id of a person as JSON. She has written here (people/authors.ts). Or a mark of her erasure (people/leftovers.ts)
   | 'departed' // key ''. Hashes of the people whose listings it has left lately (people/departures.ts)
   | 'fence' // the context is '', the key a bucket or ''. Recent erasures by person or filter (people/fences.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)

@@ -145,13 +145,14 @@ export class AppSearch {
     const [hit, other] = hits.filter(({ mark }) => keys.includes(mark));
     if (!hit?.isLast || other !== undefined) return;
     const info = await this.#scope.conversation(hit.context).info();
-    if (info?.metadata['user_id'] || info?.retained?.['user_id'] || info?.shared) return;
+    if (info?.metadata['user_id'] || info?.retained?.['user_id']) return;
     const { store } = this.#running.parts;
     // Without a session, one answer is no proof: it may be a greeting that all visitors get. Such a
     // claim sets no user_id, which recall would follow, and ends if the conversation goes on.
+    const isGuess = this.#hasher.answers.length < 2 && !session_id;
     const claim = async () => {
-      if (this.#hasher.answers.length < 2 && !session_id)
-        await store.noteHistory(hit.context, hit.seq, from);
+      // A user_id would also give her the words of those who share it.
+      if (isGuess || info?.shared) await store.noteHistory(hit.context, hit.seq, from);
       else await store.patchMetadata(hit.context, { user_id }, from);
     };
     await repeatIfUnknown(claim).catch(nullOn('context_purged', 'context_tombstoned'));

@@ -75,12 +75,12 @@ function asShared(
   const shared = { ...ownedBy(before, '', before.basis), hasAuthors: true };
   const { open: drafts } = listDrafts(rows, context);
   const author = { firstVersion: 1, lastVersion: header.version, drafts };
-  const changed = withOwnership(rows, { context, config }, shared);
+  const changed = ownershipChange(rows, { context, config }, shared);
   const noted = authorWrites(rows, { context, person: before.owner }, author);
   return { header, config: changed.config, writes: [...changed.writes, ...noted] };
 }
 
-function withOwnership(
+function ownershipChange(
   rows: Rows,
   { context, config: before }: Pick<Target, 'context' | 'config'>,
   ownership: Ownership,
@@ -167,7 +167,7 @@ function removeAsker(tx: Transaction, person: string): void {
   const target = tx.target();
   const { ownership } = target.config;
   if (ownership?.asker !== person) return;
-  tx.add(withOwnership(tx.rows, target, ownedBy(ownership, '', ownership.basis)));
+  tx.add(ownershipChange(tx.rows, target, ownedBy(ownership, '', ownership.basis)));
 }
 
 /** An erasure waits until the archive has its version, and so the settings without her id. */

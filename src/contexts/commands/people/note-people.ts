@@ -1,6 +1,6 @@
 /**
  * Notes who has written. It follows each command of a client, and updates the owner (owner.ts) and
- * the index of the others (records/people/authors.ts). A write of the owner adds no row.
+ * the index of the others (records/people/authors.ts). An append of the owner adds no row.
  */
 import { equalBytes } from '../../../base/codec.ts';
 import { rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
@@ -135,8 +135,7 @@ interface Decision {
 /** The people whose rows the command writes. */
 function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> {
   const { earlier, decided, writers, merged } = decision;
-  const hasLostIt = earlier.basis !== 'history' && earlier.owner !== decided.owner;
-  const former = hasLostIt && earlier.owner !== merged ? earlier.owner : '';
+  const former = formerOwnerOf(change, decision);
   const sender = senderOf(change);
   const hasRoomRules = change.format >= ROOM_FORMAT;
   // The log has the id of the sender, and only an erasure in this context removes it.
@@ -153,6 +152,22 @@ function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> 
   const mayEditOthers = hasRoomRules && sender !== '' && !authors.has(sender) && earlier.hasAuthors;
   if (mayEditOthers && editedBySender(change, decided).length > 0) authors.set(sender, 'visitor');
   return authors;
+}
+
+/** The person whose nameless words the context may have, and who does not own it after the command. */
+function formerOwnerOf(change: Change, { earlier, decided, merged }: Decision): string {
+  const { command, format, header, headerBefore } = change;
+  const { owner, basis, asker = '' } = earlier;
+  if (format >= ROOM_FORMAT && owner === '') {
+    // A vote has made it shared before her claim, or before its fork.
+    if (command.type === 'repeat_history') return senderOf(change);
+    return command.type === 'copy' && headerBefore === undefined ? asker : '';
+  }
+  if (owner === decided.owner || owner === merged) return '';
+  if (basis !== 'history') return owner;
+  // Her claim was a guess, which only a further message or another claim refutes.
+  const isRefuted = decided.owner !== '' || header.lastSeq !== headerBefore?.lastSeq;
+  return format >= ROOM_FORMAT && !isRefuted ? owner : '';
 }
 
 interface Noted {

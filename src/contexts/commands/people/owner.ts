@@ -4,7 +4,7 @@ import { RoleKind } from '../../records/message.ts';
 import { isOfModelOrTool } from '../../records/people/answers.ts';
 import { billedIn, mayGetOwner, ownedBy, personOf } from '../../records/people/ownership.ts';
 import type { Ownership } from '../../records/people/ownership.ts';
-import { addedRows, hadQuestion, senderOf, type Change } from './change.ts';
+import { addedRows, draftOf, hadQuestion, senderOf, type Change } from './change.ts';
 
 /** `before`: with the `user_id` that the command sets. Returns that object if nothing changes. */
 export function ownerAfter(change: Change, before: Ownership): Ownership {
@@ -24,7 +24,7 @@ function withClaim(change: Change, before: Ownership): Ownership {
   if (isNew && before.basis === 'created') return ownedBy(before, before.owner, 'alone');
   if (!mayGetOwner(before)) return before;
   const [first] = peopleOf(change, before);
-  if (first === undefined) return before;
+  if (first === undefined || !addsWords(change)) return before;
   // She goes on in the anonymous context that was her history.
   if (first === before.owner) return ownedBy(before, first, 'created');
   return hadMessages(change) ? before : ownedBy(before, first, 'alone');
@@ -45,10 +45,16 @@ function keepsOwner(change: Change, ownership: Ownership): boolean {
 /** The people who write by this command. An edit or a rewind may store others' messages again. */
 function peopleOf(change: Change, ownership: Ownership): string[] {
   const { command } = change;
+  if (command.type === 'append' && command.messages.length === 0) return [];
   const isImport = command.type === 'append' && command.imported !== undefined;
   const rows = isImport || command.type === 'copy' ? addedRows(change) : [];
   const people = [senderOf(change), ...rows.map((row) => personOf(row, ownership))];
   return people.filter((person) => person !== '');
+}
+
+/** A vote, an edit or a title makes no owner. */
+function addsWords(change: Change): boolean {
+  return addedRows(change).length > 0 || draftOf(change.command) !== null;
 }
 
 /** Beyond the system prompt. */

@@ -1,6 +1,7 @@
 /**
- * The people who have written in a context that is not theirs. Each has a row in the table `author`
- * and a term in the index (metadata-index.ts). Both stay on the nodes when the context is cold.
+ * The people who have written in a context that is not theirs, or have edited others' messages. Each
+ * has a row in the table `author` and a term in the index (metadata-index.ts). Both stay on the
+ * nodes when the context is cold.
  */
 import { ASCENDING, BOOL, list, record, row, STRING, UINT } from '../../../base/codec.ts';
 import { withTrailing, type ValueOf } from '../../../base/codec.ts';
