@@ -1,6 +1,7 @@
 /**
  * Several people write by all routes, on three nodes with Postgres, and then one is erased while
- * writes of hers are under way. erase-person/rules.ts says which words must go, and which must stay.
+ * writes of hers are under way. erase-person/rules.ts says which words must go or stay, which
+ * conversations the erasure names, and who pays. Readers follow each person's feed throughout.
  * TEST_SEED sets the first seed, and TEST_ROUNDS multiplies their number.
  */
 import assert from 'node:assert/strict';
@@ -10,8 +11,10 @@ import { OPERATOR, SECRET } from '../access/setup.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { until } from '../support/processes.ts';
 import { ROUNDS, SEED } from '../support/seed.ts';
+import { faultsInBills } from './erase-person/bills.ts';
 import { beginLateWrites, openRoom, retriedAppend } from './erase-person/late-writes.ts';
-import { erasedEverywhere, type Conversation } from './erase-person/rules.ts';
+import { erasedEverywhere, NOBODY, type Conversation } from './erase-person/rules.ts';
+import { tellFixedStories, tellRandomStory } from './erase-person/short-stories.ts';
 import { markersIn, Site, startModel, SUMMARY_MODEL } from './erase-person/site.ts';
 import {
   filesOf,
@@ -27,6 +30,9 @@ const SEEDS = 2 * ROUNDS;
 /** Each poll of an erasure reads all groups. */
 const POLL_MS = 1000;
 const WAIT_MS = 600_000;
+/** SQL and the feeds follow the writes within this time. */
+const SETTLE_MS = 60_000;
+const RANDOM_STORIES = 6;
 
 const model = await startModel();
 const { cluster, postgres } = await startArchivedCluster(3, {
@@ -65,7 +71,9 @@ async function begin(site: Site): Promise<Conversation[]> {
   await until(
     'a trimmed room',
     async () => {
-      await site.ok(`POST /contexts/${trimmed.id}/messages`, { message: writes.question('none') });
+      const marker = site.marker('filler');
+      trimmed.ask(marker, NOBODY);
+      await site.ok(`POST /contexts/${trimmed.id}/messages`, { message: writes.question(marker) });
       return Number((await site.ok(`GET /contexts/${trimmed.id}`)).json['trimmed_seq']) >= 4;
     },
     WAIT_MS,
@@ -78,19 +86,19 @@ async function begin(site: Site): Promise<Conversation[]> {
   ];
 }
 
-/** She and another person each take each route once, mostly in the rooms. */
+/** She and another person or the backend each take each route once, mostly in the rooms. */
 async function writeBy(
   site: Site,
   routes: readonly writes.Write[],
   rooms: readonly Conversation[],
 ): Promise<void> {
   const steps = routes.flatMap((write) =>
-    [site.ada, site.pick(site.people.slice(1))].map((person) => ({ write, person })),
+    [site.ada, site.pick([...site.people.slice(1), NOBODY])].map((person) => ({ write, person })),
   );
   for (const { write, person } of site.shuffled(steps)) {
     const active = site.conversations.filter(({ isDeleted }) => !isDeleted);
     const to = site.pick(site.below(4) === 0 ? active : rooms);
-    site.history.push(`${person}:`);
+    await site.pick(site.readers).catchUp();
     await write({ site, person }, to);
   }
 }
@@ -110,24 +118,34 @@ async function untilCold(site: Site): Promise<void> {
   }
 }
 
-/** She and the others go on writing in a room while the erasure runs. */
-async function erase(site: Site): Promise<void> {
-  const room = await openRoom(site);
-  const lateWrites = await beginLateWrites(site);
-  const racing = [await retriedAppend(site, room), await retriedAppend(site, site.track())];
+/** Repeats the erasure until its 204, and returns that answer's warning. */
+async function untilErased(site: Site, duringPoll?: () => Promise<unknown>): Promise<string> {
+  let warning = '';
   const isErased = async (): Promise<boolean> => {
-    const [{ status }] = await Promise.all([
+    const [{ status, headers }] = await Promise.all([
       site.ok(`DELETE /contexts?purge=true&user=${site.ada}`),
-      racing.pop()?.(),
+      duringPoll?.(),
     ]);
+    warning = headers.get('fastpaca-warning') ?? '';
     if (status !== 204) await delay(POLL_MS);
     return status === 204;
   };
-  await Promise.all([
-    until('the erasure', isErased, WAIT_MS),
+  await until('the erasure', isErased, WAIT_MS);
+  return warning;
+}
+
+/** She and the others go on writing in a room while the erasure runs. Returns its warning. */
+async function erase(site: Site): Promise<string> {
+  const room = await openRoom(site);
+  const lateWrites = await beginLateWrites(site);
+  const racing = [await retriedAppend(site, room), await retriedAppend(site, site.track(site.ada))];
+  await site.readFeeds();
+  const [warning] = await Promise.all([
+    untilErased(site, () => Promise.all([racing.pop()?.(), site.readers[0]?.catchUp()])),
     writes.append({ site, person: site.people[2] ?? '' }, room),
   ]);
   for (const finish of lateWrites) await finish();
+  return warning;
 }
 
 /** One line for each place that has some of the words. */
@@ -149,13 +167,52 @@ async function faultsOf(site: Site, conversation: Conversation): Promise<string[
   const { ada } = site;
   const { id } = conversation;
   const { status } = await site.send(`GET /contexts/${id}`);
-  const expected = conversation.goesWhole(ada) ? 404 : 200;
+  const expected = conversation.owner === ada ? 404 : 200;
   if (status !== expected) return [`${id} answers ${status}, not ${expected}`];
   if (status === 404) return [];
   const erased = [...conversation.erased(ada), ...(site.mergesAda ? [] : [ada])];
   const lost = missingIn(await logOf(site, id), conversation.kept(ada));
   const left = placesWith(await readsOf(site, id), erased);
   return [...left, ...lost.map((marker) => `${id} has lost ${marker}`)];
+}
+
+async function leftoversOf(site: Site): Promise<string[]> {
+  const { text } = await site.ok(`GET /contexts?leftovers_of=${site.ada}&limit=1000`);
+  return JSON.parse(text).contexts.map(({ id }: { id: string }) => id);
+}
+
+async function faultsInNaming(site: Site): Promise<string[]> {
+  const { ada, conversations } = site;
+  const named = await leftoversOf(site);
+  const needed = conversations.filter((each) => each.mustBeNamed(ada)).map(({ id }) => id);
+  const allowed = conversations.filter((each) => each.mayBeNamed(ada)).map(({ id }) => id);
+  return [
+    ...needed.filter((id) => !named.includes(id)).map((id) => `${id} is not named`),
+    ...named.filter((id) => !allowed.includes(id)).map((id) => `${id} is named needlessly`),
+  ];
+}
+
+/** The erasure warns, also when repeated, and a purge takes a conversation off the list. */
+async function assertNamedUntilPurged(site: Site, firstWarning: string): Promise<void> {
+  const named = await leftoversOf(site);
+  for (const warning of [firstWarning, await untilErased(site)]) {
+    const hasId = named.some((id) => warning.includes(id));
+    assert.ok(hasId, `the warning is "${warning}"`);
+  }
+  await site.ok(`DELETE /contexts/${named[0]}?purge=true`);
+  assert.deepEqual(await leftoversOf(site), named.slice(1));
+}
+
+/** Waits until the bills and the feeds are right, and returns what is still wrong at the limit. */
+async function faultsInViews(site: Site, when: string, people = site.people): Promise<string[]> {
+  const deadline = Date.now() + SETTLE_MS;
+  for (;;) {
+    const faults = await faultsInBills(site, postgres, people);
+    for (const reader of site.readers) faults.push(...(await reader.faults()));
+    if (faults.length === 0 || Date.now() > deadline)
+      return faults.map((fault) => `${when}: ${fault}`);
+    await delay(POLL_MS);
+  }
 }
 
 async function faultsInApp(site: Site): Promise<string[]> {
@@ -197,25 +254,29 @@ describe("an erasure takes all of a person's words, and only hers", { concurrenc
       const site = new Site(seed, urls, model.scripts);
       t.after(() => t.passed || t.diagnostic(site.history.join('\n')));
       const rooms = await begin(site);
-      const everyRoute = [...writes.WITHOUT_DRAFTS, ...writes.WITH_DRAFTS];
-      await writeBy(site, everyRoute, rooms);
-      await writeBy(site, everyRoute, rooms);
+      await writeBy(site, writes.EVERY_ROUTE, rooms);
       await writeBy(site, writes.WITHOUT_DRAFTS, [await openRoom(site), await openRoom(site)]);
+      await tellFixedStories(site);
+      for (let i = 0; i < RANDOM_STORIES; i++) await tellRandomStory(site);
+      const faults = await faultsInViews(site, 'hot');
       await untilCold(site);
+      faults.push(...(await faultsInViews(site, 'cold')));
       await assertPrepared(site);
-      await writes.tombstone({ site, person: '' }, await openRoom(site));
-      await erase(site);
+      await writes.tombstone({ site, person: NOBODY }, await openRoom(site));
+      const warning = await erase(site);
 
-      const faults = [...(await faultsAnywhere(site)), ...(await faultsInApp(site))];
+      faults.push(...(await faultsAnywhere(site)), ...(await faultsInApp(site)));
       for (const conversation of site.conversations)
         faults.push(...(await faultsOf(site, conversation)));
+      faults.push(...(await faultsInViews(site, 'erased', site.people.slice(1))));
+      faults.push(...(await faultsInNaming(site)));
       assert.deepEqual(faults, []);
       assert.deepEqual((await site.ok(`GET /contexts?user=${site.ada}`)).json['contexts'], []);
 
-      const left = site.conversations.filter(
-        (each) => !each.goesWhole(site.ada) && !each.isDeleted,
-      );
+      const left = site.conversations.filter((each) => each.owner !== site.ada && !each.isDeleted);
       for (const room of left) await writes.append({ site, person: site.people[1] ?? '' }, room);
+      await assertNamedUntilPurged(site, warning);
+      for (const reader of site.readers) assert.deepEqual(await reader.faults(), []);
     });
   }
 });

@@ -30,7 +30,13 @@ async function holdBody(site: Site, to: Conversation): Promise<Finish> {
   const headers = { ...bearer(OPERATOR), ...(await site.as(site.ada)) };
   const held = request(`${site.pick(site.urls)}/v1/contexts/${to.id}/messages`, {
     method: 'POST',
-    headers: { ...headers, 'content-type': 'application/json', expect: '100-continue' },
+    headers: {
+      ...headers,
+      'content-type': 'application/json',
+      // A body of unknown length counts as large, and a node takes few of those at once.
+      'content-length': body.length,
+      expect: '100-continue',
+    },
   });
   const answered = once(held, 'response') as Promise<[IncomingMessage]>;
   await once(held, 'continue');
@@ -82,10 +88,10 @@ export async function beginLateWrites(site: Site): Promise<Finish[]> {
     const finish = await openDraft({ site, person: site.ada }, await openRoom(site), headers);
     finishes.push(() => site.send(...finish));
   }
-  for (const to of [await openRoom(site), site.track()])
+  for (const to of [await openRoom(site), site.track(site.ada)])
     finishes.push(await holdModel(site, to, `/contexts/${to.id}`));
-  finishes.push(await holdModel(site, site.track(), `/apps/${site.name}`));
-  for (const to of [room, site.track()])
+  finishes.push(await holdModel(site, site.track(site.ada), `/apps/${site.name}`));
+  for (const to of [room, site.track(site.ada)])
     finishes.push(await retriedAppend(site, to), await holdBody(site, to));
   return finishes;
 }

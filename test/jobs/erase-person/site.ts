@@ -6,7 +6,8 @@ import { seededRandom } from '../../raft/sim/clock.ts';
 import { json, say, serveModel, type Script } from '../../support/model/index.ts';
 import type { Answer } from '../../support/processes.ts';
 import { RetryingClient } from '../../support/retrying.ts';
-import { Conversation } from './rules.ts';
+import { FeedReader } from './feeds.ts';
+import { Conversation, NOBODY } from './rules.ts';
 
 export const SUMMARY_MODEL = 'summariser';
 export type Headers = Record<string, string>;
@@ -44,10 +45,14 @@ export class Site {
   readonly conversations: Conversation[] = [];
   /** Chats at the application's URL, where the store chooses the ids. */
   readonly chats: Conversation[] = [];
+  /** One for each person. */
+  readonly readers: readonly FeedReader[];
   readonly urls: readonly string[];
   readonly scripts: Map<string, Script>;
   /** The writes so far, for the report of a failure. */
   readonly history: string[] = [];
+  /** For the history: who has each credential. */
+  readonly #signedIn = new Map<string, string>();
   readonly #random: () => number;
   #count = 0;
 
@@ -56,6 +61,7 @@ export class Site {
     this.ada = `ada-${seed}-person`;
     this.people = [this.ada, `bob-${seed}-person`, `eve-${seed}-person`];
     this.mergesAda = seed % 2 === 0;
+    this.readers = this.people.map((person) => new FeedReader(this, person));
     this.urls = urls;
     this.scripts = scripts;
     this.#random = seededRandom(seed);
@@ -83,18 +89,26 @@ export class Site {
     return `${this.name}-${++this.#count}`;
   }
 
-  track(id = this.newId()): Conversation {
-    const conversation = new Conversation(id);
+  track(creator: string, id = this.newId()): Conversation {
+    const conversation = new Conversation(id, creator);
     this.conversations.push(conversation);
     return conversation;
   }
 
+  /** Call it before a person can lose a conversation, so that her reader has seen it in the listing. */
+  async readFeeds(): Promise<void> {
+    await Promise.all(this.readers.map((reader) => reader.catchUp()));
+  }
+
   async signedIn(person: string): Promise<Headers> {
-    return bearer(await jwt({ sub: person, email: 'person@example.com' }));
+    const headers: Headers = bearer(await jwt({ sub: person, email: 'person@example.com' }));
+    this.#signedIn.set(headers['authorization'] ?? '', `${person} by JWT`);
+    return headers;
   }
 
   /** Names the person by her JWT, or by the backend's header. */
   async as(person: string): Promise<Headers> {
+    if (person === NOBODY) return {};
     return this.below(2) === 0 ? this.signedIn(person) : { 'fastpaca-user': person };
   }
 
@@ -110,7 +124,8 @@ export class Site {
     const answer = await this.send(request, body, headers);
     const isRead = request.startsWith('GET');
     const markers = markersIn(JSON.stringify(body ?? {})).slice(-3);
-    if (!isRead) this.history.push(`${request} ${markers.join(' ')}`);
+    const by = headers['fastpaca-user'] ?? this.#signedIn.get(headers['authorization'] ?? '') ?? '';
+    if (!isRead) this.history.push(`${request} ${markers.join(' ')} ${by}`);
     assert.ok(answer.status < 300, `${request} answered ${answer.status}: ${answer.text}`);
     return answer;
   }

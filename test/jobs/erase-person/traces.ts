@@ -69,9 +69,11 @@ async function replay(site: Site, id: string): Promise<[string, string]> {
   return [path, text];
 }
 
-/** All that was ever written in it, and is not erased. */
+/** Its metadata, and all messages that were ever written in it and are not erased. */
 export async function logOf(site: Site, id: string): Promise<string> {
-  return (await read(site, `/contexts/${id}/messages?include=all&limit=1000`))[1];
+  const [, context] = await read(site, `/contexts/${id}`);
+  const [, messages] = await read(site, `/contexts/${id}/messages?include=all&limit=1000`);
+  return context + messages;
 }
 
 export async function readsOf(site: Site, id: string): Promise<Traces> {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { say, type Api } from '../../support/model/index.ts';
-import { Conversation, type Turn } from './rules.ts';
+import { Conversation, NOBODY, type Turn, type Word } from './rules.ts';
 import { textOf, type Headers, type Site } from './site.ts';
 
 export interface Writer {
@@ -27,10 +27,17 @@ export const answer = (marker: string) => ({ role: 'assistant', content: textOf(
 const keyed = (headers: Headers = {}) => ({ ...headers, 'idempotency-key': randomUUID() });
 const messagesOf = (turn: Turn) => [question(turn.question), answer(turn.answer)];
 
-function newTurn({ site, person }: Writer, to: Conversation, kind: string): Turn {
+/** `ofAnswer`: how the answer differs from one that she writes herself. */
+function newTurn(
+  writer: Writer,
+  to: Conversation,
+  kind: string,
+  ofAnswer: Partial<Word> = {},
+): Turn {
+  const { site, person } = writer;
   const turn = { question: site.marker(kind), answer: site.marker(`${kind}answer`) };
-  to.add(turn.question, person);
-  to.add(turn.answer, person);
+  to.ask(turn.question, person);
+  to.add(turn.answer, person, ofAnswer);
   to.turns.push(turn);
   return turn;
 }
@@ -51,11 +58,32 @@ export async function create(writer: Writer, { named = false } = {}): Promise<Co
   const headers = await site.as(person);
   const made =
     route === 'conversations' && (await site.ok('POST /conversations', { metadata }, headers));
-  const conversation = site.track(made ? String(made.json['id']) : undefined);
+  const conversation = site.track(person, made ? String(made.json['id']) : undefined);
   if (named) conversation.name(person);
   if (route !== 'append') await site.ok(`PUT /contexts/${conversation.id}`, settings, headers);
   const body = { create: settings, messages: messagesOf(newTurn(writer, conversation, 'first')) };
   await site.ok(`POST /contexts/${conversation.id}/messages`, body, keyed(headers));
+  return conversation;
+}
+
+/** The backend creates it with a system prompt, and then the person asks. */
+export async function createByBackend(
+  writer: Writer,
+  { greets = false } = {},
+): Promise<Conversation> {
+  const { site } = writer;
+  const conversation = site.track(NOBODY);
+  const prompt = site.marker('system');
+  conversation.add(prompt, NOBODY, { isOptional: true });
+  const messages = [{ role: 'system', content: textOf(prompt) }];
+  if (greets) {
+    conversation.greeting = site.marker('greeting');
+    conversation.add(conversation.greeting, NOBODY);
+    messages.push(answer(conversation.greeting));
+  }
+  const body = { create: site.pick(SETTINGS), messages };
+  await site.ok(`POST /contexts/${conversation.id}/messages`, body, keyed());
+  await site.pick([append, answerByBackend])(writer, conversation);
   return conversation;
 }
 
@@ -73,10 +101,32 @@ export const append: Write = async (writer, to) => {
 
 const answerByBackend: Write = async (writer, to) => {
   const { site, person } = writer;
-  const turn = newTurn(writer, to, 'backend');
+  const turn = newTurn(writer, to, 'backend', { by: NOBODY });
   const request = `POST /contexts/${to.id}/messages`;
   await site.ok(request, { message: question(turn.question) }, keyed(await site.as(person)));
   await site.ok(request, { message: answer(turn.answer) }, keyed());
+};
+
+/** Another person answers under his own name. */
+export const answerByAgent: Write = async (writer, to) => {
+  const { site, person } = writer;
+  const agent = site.pick(site.people.filter((each) => each !== person));
+  const turn = newTurn(writer, to, 'agent', { person: agent, by: agent });
+  const request = `POST /contexts/${to.id}/messages`;
+  await site.ok(request, { message: question(turn.question) }, keyed(await site.as(person)));
+  await site.ok(request, { message: answer(turn.answer) }, keyed(await site.as(agent)));
+};
+
+/** The backend posts between her question and its answer. */
+export const announce: Write = async (writer, to) => {
+  const { site, person } = writer;
+  const turn = newTurn(writer, to, 'announced', { by: NOBODY });
+  turn.announcement = site.marker('announcement');
+  to.add(turn.announcement, NOBODY, { follows: person });
+  const request = `POST /contexts/${to.id}/messages`;
+  await site.ok(request, { message: question(turn.question) }, keyed(await site.as(person)));
+  const announcement = { role: 'announcement', content: textOf(turn.announcement) };
+  await site.ok(request, { messages: [announcement, answer(turn.answer)] }, keyed());
 };
 
 const upsert: Write = async (writer, to) => {
@@ -99,8 +149,9 @@ const edit: Write = async ({ site }, to) => {
   const seq = await seqOf(site, to, turn.question);
   turn.question = site.marker('edit');
   delete turn.file;
-  to.add(turn.question, person);
-  const headers = site.below(2) === 0 ? {} : await site.as(person);
+  const by = site.pick([NOBODY, person]);
+  to.add(turn.question, person, { by });
+  const headers = await site.as(by);
   await site.ok(
     `PUT /contexts/${to.id}/messages/${seq}`,
     { message: question(turn.question) },
@@ -108,10 +159,46 @@ const edit: Write = async ({ site }, to) => {
   );
 };
 
+/** Edits anybody's question or answer. */
+export const moderate: Write = async ({ site, person }, to) => {
+  const turn = site.pick(to.turns);
+  const part = site.pick(['question', 'answer'] as const);
+  const seq = await seqOf(site, to, turn[part]);
+  const marker = site.marker('moderated');
+  to.add(marker, to.personOf(turn[part]), { by: person });
+  turn[part] = marker;
+  if (part === 'question') delete turn.file;
+  const message = { question, answer }[part](marker);
+  await site.ok(`PUT /contexts/${to.id}/messages/${seq}`, { message }, await site.as(person));
+};
+
+export const vote: Write = async ({ site, person }, to) => {
+  const target = site.pick(to.turns)[site.pick(['question', 'answer'] as const)];
+  const marker = site.marker('vote');
+  to.add(marker, to.personOf(target), { by: person });
+  const request = `PATCH /contexts/${to.id}/messages/${await seqOf(site, to, target)}/metadata`;
+  await site.ok(request, { metadata: { vote: marker } }, await site.as(person));
+};
+
+export const setTitle: Write = async ({ site, person }, to) => {
+  const title = site.marker('title');
+  to.setTitle(title, person);
+  const request = site.pick([`PUT /contexts/${to.id}`, `PATCH /contexts/${to.id}/metadata`]);
+  await site.ok(request, { metadata: { title } }, await site.as(person));
+};
+
+/** Unlike a call of the gateway, it lets the conversation cool. */
+export const reportUsage: Write = async ({ site, person }, to) => {
+  to.callers.push(person);
+  const usage = { prompt_tokens: 100, completion_tokens: 10 };
+  const body = { id: site.newId(), model: 'gpt-4o', usage };
+  await site.ok(`POST /contexts/${to.id}/usage`, body, await site.as(person));
+};
+
 const removeTurn: Write = async ({ site }, to) => {
   if (to.turns.length < 2) return;
   for (const turn of to.turns.splice(site.below(to.turns.length), 1)) {
-    for (const marker of [turn.question, turn.answer])
+    for (const marker of [turn.question, turn.announcement ?? [], turn.answer].flat())
       await site.ok(`DELETE /contexts/${to.id}/messages/${await seqOf(site, to, marker)}`);
   }
 };
@@ -129,7 +216,8 @@ const regenerate: Write = async ({ site }, to) => {
   if (to.turns.length > 1 && site.below(3) > 0) to.turns.pop();
   const turn = to.turns.at(-1) ?? assert.fail();
   turn.answer = site.marker('regenerated');
-  to.add(turn.answer, to.personOf(turn.question));
+  delete turn.announcement;
+  to.add(turn.answer, to.personOf(turn.question), { by: NOBODY });
   const body = { to_seq: await seqOf(site, to, turn.question), messages: [answer(turn.answer)] };
   await site.ok(`POST /contexts/${to.id}/rewind`, body, keyed());
 };
@@ -137,7 +225,7 @@ const regenerate: Write = async ({ site }, to) => {
 /** Leaves the draft of an answer open, and returns the request that finishes it. */
 export async function openDraft(writer: Writer, to: Conversation, headers: Headers) {
   const { site, person } = writer;
-  const turn = newTurn(writer, to, 'draft');
+  const turn = newTurn(writer, to, 'draft', { by: NOBODY });
   to.hasDrafts = true;
   const [path, id] = [`/contexts/${to.id}`, randomUUID()];
   const asker = keyed(await site.as(person));
@@ -205,7 +293,7 @@ interface ModelCall {
 export async function modelRequest({ site, person }: Writer, call: ModelCall) {
   const { api, base, turns, allowsHeader = false } = call;
   const by =
-    person === '' ? 'nobody' : site.pick(['jwt', 'body', allowsHeader ? 'header' : 'body']);
+    person === NOBODY ? 'nobody' : site.pick(['jwt', 'body', allowsHeader ? 'header' : 'body']);
   const user = by === 'body' ? person : undefined;
   const messages = turns.flatMap(messagesOf).slice(0, -1);
   const [path, fields] = (
@@ -232,7 +320,8 @@ async function callModel(writer: Writer, call: ModelCall): Promise<void> {
 function askInContext(api: Api): Write {
   return (writer, to) => {
     const turns = [newTurn(writer, to, api)];
-    const allowsHeader = to.goesWhole(writer.person) && !to.hasCalls;
+    const allowsHeader = to.owner === writer.person && !to.hasCalls;
+    to.callers.push(writer.person);
     to.hasCalls = true;
     return callModel(writer, { api, base: `/contexts/${to.id}`, turns, allowsHeader });
   };
@@ -242,10 +331,11 @@ function askInContext(api: Api): Write {
 const regenerateInContext: Write = async (writer, to) => {
   const turn = to.turns.at(-1) ?? assert.fail();
   const person = to.personOf(turn.question);
-  if (to.turns.length < 2 || to.turns.some(({ file }) => file !== undefined)) return;
+  const isPlain = to.turns.every(({ file, announcement }) => !file && !announcement);
+  if (to.turns.length < 2 || !isPlain || to.greeting !== undefined) return;
   turn.answer = writer.site.marker('again');
-  to.add(turn.answer, person);
-  to.writers.add(writer.person);
+  to.add(turn.answer, person, { by: NOBODY });
+  to.callers.push(writer.person);
   to.hasCalls = true;
   await callModel(writer, { api: 'chat', base: `/contexts/${to.id}`, turns: to.turns });
 };
@@ -253,47 +343,63 @@ const regenerateInContext: Write = async (writer, to) => {
 /** A chat at the application's URL. It may begin before the sign-in, and goes back by one turn or several. */
 export async function chatInApp(writer: Writer, api: Api, anonymousTurns: number): Promise<void> {
   const { site } = writer;
-  const chat = new Conversation(`a chat of ${writer.person}`);
+  const chat = new Conversation(`a chat of ${writer.person}`, writer.person);
   site.chats.push(chat);
   const call = { api, base: `/apps/${site.name}`, allowsHeader: true };
   for (let i = 0; i < anonymousTurns + 3; i++) {
     if (i === anonymousTurns + 2) chat.turns.splice(-1 - site.below(2));
     newTurn(writer, chat, `app${api}`);
-    const person = i < anonymousTurns ? '' : writer.person;
+    const person = i < anonymousTurns ? NOBODY : writer.person;
+    chat.callers.push(person);
     await callModel({ site, person }, { ...call, turns: chat.turns });
   }
   const last = chat.turns.at(-1) ?? assert.fail();
   last.answer = site.marker('appagain');
   chat.add(last.answer, writer.person);
+  chat.callers.push(writer.person);
   await callModel(writer, { ...call, turns: chat.turns });
 }
 
-const fork: Write = async ({ site, person }, from) => {
+export const fork: Write = async ({ site, person }, from) => {
   const turnCount = 1 + site.below(from.turns.length);
   const atSeq = await seqOf(site, from, from.turns[turnCount - 1]?.answer ?? '');
-  const isGift = from.named !== '' && site.below(3) === 0;
-  const metadata = isGift ? { user_id: person } : site.pick([{ title: 'A copy' }, false]);
-  const copy = from.fork(site.newId(), turnCount, isGift ? person : from.named);
+  const isGift = from.named !== NOBODY && person !== NOBODY && site.below(3) === 0;
+  const title = site.marker('forktitle');
+  const metadata = isGift ? { user_id: person } : site.pick([{ title }, false]);
+  const copy = from.fork({
+    id: site.newId(),
+    creator: person,
+    turnCount,
+    copiesMetadata: !metadata,
+  });
+  if (isGift) copy.named = person;
+  else if (metadata) copy.setTitle(title, person);
   site.conversations.push(copy);
   const body = { id: copy.id, at_seq: atSeq, ...(metadata && { metadata }) };
   await site.ok(`POST /contexts/${from.id}/fork`, body, await site.as(person));
 };
 
-export const dropUser: Write = async ({ site }, { id }) => {
+export const dropUser: Write = async ({ site }, to) => {
+  const { id } = to;
+  const title = site.marker('title');
   const [request, metadata] = site.pick([
-    [`PUT /contexts/${id}`, { title: 'A title' }],
-    [`POST /conversations/${id}`, { title: 'A title' }],
+    [`PUT /contexts/${id}`, { title }],
+    [`POST /conversations/${id}`, { title }],
     [`PATCH /contexts/${id}/metadata`, { user_id: null }],
   ] as const);
+  if ('title' in metadata) to.setTitle(title, NOBODY);
   await site.ok(request, { metadata });
 };
 
 export const changeUser: Write = async ({ site, person }, to) => {
+  if (person === NOBODY) return;
   // Only the store knows whether the gateway has named somebody.
-  if (to.named === '' && to.hasCalls) return;
+  if (to.named === NOBODY && to.hasCalls) return;
   if (to.named === site.ada && !site.mergesAda) return;
+  await site.readFeeds();
   to.name(person);
   const request = site.pick([`PUT /contexts/${to.id}`, `PATCH /contexts/${to.id}/metadata`]);
+  if (request.startsWith('PUT')) to.dropTitle();
   await site.ok(request, { metadata: { user_id: person } });
 };
 
@@ -303,11 +409,7 @@ export const tombstone: Write = async ({ site }, conversation) => {
 };
 
 /** An ended draft, also that of a model call, keeps its conversation hot for a minute. */
-export const WITH_DRAFTS: readonly Write[] = [
-  draft,
-  regenerateInContext,
-  ...APIS.map(askInContext),
-];
+const WITH_DRAFTS: readonly Write[] = [draft, regenerateInContext, ...APIS.map(askInContext)];
 
 export const WITHOUT_DRAFTS: readonly Write[] = [
   append,
@@ -323,4 +425,12 @@ export const WITHOUT_DRAFTS: readonly Write[] = [
   fork,
   dropUser,
   changeUser,
+  answerByAgent,
+  announce,
+  moderate,
+  vote,
+  setTitle,
+  reportUsage,
 ];
+
+export const EVERY_ROUTE = [...WITHOUT_DRAFTS, ...WITH_DRAFTS];
