@@ -184,15 +184,13 @@ test('a salvage keeps authors, and a repair repeats an erasure in a room that is
   await postgres.query('UPDATE fastpaca_archive SET loss_accepted_at = now()');
   const done = 'SELECT FROM fastpaca_repairs NATURAL JOIN fastpaca_archive HAVING count(*) = 256';
   await until('the repair', async () => (await postgres.query(done)).length > 0, 60_000);
-  assert.equal((await call(`${source.url}/v1/contexts/lost/messages`)).status, 410);
+  const authorsIn = async (id: string): Promise<string[]> => {
+    const { json } = await send('GET', `${id}/messages`);
+    return (json['messages'] as { author: string }[]).map(({ author }) => author);
+  };
+  assert.deepEqual(await authorsIn('lost'), [BOB]);
   assert.deepEqual(await tablesWith(CYD), []);
-  const messages = (await send('GET', 'salvaged/messages')).json['messages'] as {
-    author: string;
-  }[];
-  assert.deepEqual(
-    messages.map(({ author }) => author),
-    [ADA, ADA, BOB],
-  );
+  assert.deepEqual(await authorsIn('salvaged'), [ADA, ADA, BOB]);
   await erase(ADA);
   await untilAuthors('salvaged', [BOB]);
   assert.deepEqual(await tablesWith(ADA), []);
