@@ -55,7 +55,7 @@ describe('migrations', () => {
     await prepareArchive(other, { migrate: false, clusterId: CLUSTER });
   });
 
-  test('schema 12 serves without a migration, and schema 13 has the same words', async (t) => {
+  test('schema 12 needs its migration, and schema 13 has the same words', async (t) => {
     const fresh = await openDatabase();
     const other = await connect(fresh.url);
     t.after(() => other.end().then(() => fresh.close()));
@@ -64,7 +64,7 @@ describe('migrations', () => {
     const words = await spaced();
     await other.query('DROP FUNCTION fastpaca_unescaped; DROP TABLE fastpaca_unchecked_words; DELETE FROM fastpaca_migrations WHERE version > 12');
     await other.query(FOLDED_WORDS);
-    await prepareArchive(other, { migrate: false, clusterId: CLUSTER });
+    await assert.rejects(prepareArchive(other, { migrate: false, clusterId: CLUSTER }), /version 12.*MIGRATE_ON_BOOT=true/);
     assert.deepEqual(await spaced(), words);
   });
 
