@@ -64,12 +64,11 @@ export function announce(found: readonly Found[], subject: Subject, willAsk: boo
 /** Names all of them, unlike the nodes' warning, and says what to do. Null if there are none. */
 export function leftoversAdvice(outcomes: readonly Outcome[], subject: Subject): string | null {
   const names = outcomes.flatMap(({ tenant, leftovers }) =>
-    leftovers.map((id) => id + placeOf(tenant, subject)),
+    leftovers.map((id) => JSON.stringify(id) + placeOf(tenant, subject)),
   );
   if (names.length === 0) return null;
-  const how =
-    "with 'fastpaca show ID'. 'fastpaca rm --purge ID' erases one whole, for all its people";
-  return `Look at ${names.join(', ')} ${how}.`;
+  const look = `Look at ${names.join(', ')} with 'fastpaca show ID --json'.`;
+  return `${look} 'fastpaca rm --purge ID' erases one whole, for all its people.`;
 }
 
 export function printText(outcomes: Outcome[], subject: Subject, warnings: string[]): void {

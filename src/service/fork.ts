@@ -2,8 +2,8 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, findReferences, quotedId, type Command, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
-import { forkedWithDefaults, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
+import { decodeCommand, findReferences, namesIn, quotedId, USER_FIELD, type Command, type ContextConfig, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
+import { forkedWithDefaults, patchMetadataText, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Attachments } from './attachments.ts';
@@ -38,7 +38,7 @@ export async function fork({ reads, propose, attachments, origin, appDefaults }:
     const command = copyOf(body);
     const slice = mayHaveAttachments ? command : null;
     const hasReferences = slice !== null && findReferences(body).length > 0;
-    const plan = command.plan && { ...command.plan, config: forkedWithDefaults(command.plan.config, appDefaults) };
+    const plan = command.plan && { ...command.plan, config: forkedWithDefaults(metadata === null ? withMaker(command.plan.config, origin) : command.plan.config, appDefaults) };
     // Readers must not find the new context before its attachments, so another command follows.
     const reply = await propose({ ...command, plan, origin, isLast: command.isLast && !hasReferences });
     // The unfinished fork had expired: it begins again.
@@ -57,6 +57,14 @@ export async function fork({ reads, propose, attachments, origin, appDefaults }:
     const copiedSeq = slice === null ? lastSeq : isResumed ? 0 : Math.min(lastSeq, slice.fromSeq + slice.rows.length - 1);
     query = { to: id, atSeq: forkedFrom.seq, version: forkedFrom.version, fromSeq: copiedSeq + 1, metadata: null };
   }
+}
+
+/** A `user_id` that the gateway has added would show one person's fork in another's listing and recall. */
+function withMaker(config: ContextConfig, origin: Origin | undefined): ContextConfig {
+  const { ownership, metadataText } = config;
+  const isNamed = ownership === undefined || (ownership.basis === 'named' && ownership.owner !== '');
+  if (isNamed || !origin?.person || ['', origin.person].includes(namesIn(metadataText).user)) return config;
+  return { ...config, metadataText: patchMetadataText(metadataText, { [USER_FIELD]: origin.person }) };
 }
 
 function copyOf(body: Buffer): CommandOf<'copy'> {

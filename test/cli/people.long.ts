@@ -142,7 +142,10 @@ test('erase --all-tenants covers every tenant and the conversations without one'
 
 test('a repeated erasure names the rooms that may still have her words', async () => {
   const said = await output('acme', 'erase --user ada --yes');
-  assert.match(said, /incomplete:\n- .*words in: late, t-room\. .*\n- Look at late, t-room with/);
+  assert.match(
+    said,
+    /incomplete:\n- .*words in: late, t-room\. .*\n- Look at "late", "t-room" with/,
+  );
 });
 
 test('restore --user selects by the same rule, and keeps the authors', async () => {

@@ -104,6 +104,14 @@ const ERASURES: Record<string, [() => Store, string, person?: string]> = {
     () => fresh().say('bob').say('ada').say('', announcement()),
     '2, named',
   ],
+  'Bob speaks during her tool call': [
+    () => {
+      const called = room().say('', assistant()).say('ada');
+      called.say('', made.message('assistant', [made.call('a')])).say('bob');
+      return called.say('', made.message('tool', [made.result('a')]), assistant());
+    },
+    '1,3,4,5,7,8',
+  ],
   'it begins with a greeting': [() => byBackend().say('', assistant()).say('ada'), '3, named'],
   'Bob has only voted': [() => vote(hers(), 'bob', 2), '1,2'],
   'she spoke second in a room with a title and a system prompt': [

@@ -57,6 +57,7 @@ export {
   billedIn,
   isJoinedByOthers,
   isShared,
+  namesIn,
   ownershipOf,
   retainedFields,
   USER_FIELD,

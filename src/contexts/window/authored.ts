@@ -79,7 +79,7 @@ function pageOf(source: Source, from: AuthoredCursor | null, matches: Match): Au
       hasAsked = (hasAsked && !isAnswered) || hasAskedLast(source, earlier, matches);
     }
     if (row.beginsTurn) hasAsked = matches(authors[0] ?? '') || (hasAsked && !isAnswered);
-    if (row.beginsTurn || isAnswer) isAnswered = isAnswer;
+    if (row.beginsTurn || isAnswer) isAnswered = isAnswer && !isToolStep(row);
     findings.add(seq, row, { authors, followsHer: isAnswer && hasAsked });
   }
   return { ...findings, next: seq > lastSeq ? null : { seq, hasAsked, isAnswered } };
@@ -119,6 +119,11 @@ function rowAt({ rows, context }: Source, seq: number): MessageRow {
 
 function isAnswerRow({ beginsTurn, roleKind }: MessageRow): boolean {
   return !beginsTurn && roleKind !== RoleKind.system;
+}
+
+/** The answer goes on after it, even if another person speaks meanwhile. */
+function isToolStep({ calls, linkCount }: MessageRow): boolean {
+  return calls || linkCount > 0;
 }
 
 /** Whether one of the last questions in a row among these messages is hers. */

@@ -135,16 +135,14 @@ async function waitForAnswer(
 }
 
 /** Throws ApiError context_not_found if the context has another application or user than the call. */
-function assertOwn(context: string, { metadata, retained }: ContextInfo, { owner }: ModelCall) {
+function assertOwn(context: string, { metadata }: ContextInfo, { owner }: ModelCall) {
   const differs = (name: string, stored: unknown) =>
     name in owner && !['', owner[name]].includes(stringFrom(stored ?? ''));
   const refusal = (reason: string) =>
     new ApiError('context_not_found', `The context ${quotedId(context)} ${reason}`);
   if (differs('app', metadata['app']))
     throw refusal("belongs to another application. Use that application's URL.");
-  // A fork has the metadata of its source, and may have another owner.
-  const isHers = retained?.['user_id'] === owner['user_id'];
-  if (!isHers && differs('user_id', metadata['user_id'])) {
+  if (differs('user_id', metadata['user_id'])) {
     throw refusal(
       "was begun by another user. To share it, call its own URL without Fastpaca-User, and name each speaker by a JWT or the request's field user. See docs/rooms.md.",
     );

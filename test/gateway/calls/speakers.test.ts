@@ -34,6 +34,7 @@ test("her fork of a chat whose metadata has another's id is hers", async () => {
   await ask('source', as('bob'));
   const forked = await call(`${url}/v1/contexts/source/fork`, 'POST', { id: 'fork' }, as('ada'));
   assert.ok(forked.status < 300, forked.text);
-  assert.equal((await ask('fork', as('cy'))).status, 404);
+  assert.equal((await ask('fork', as('bob'))).status, 404);
+  assert.deepEqual(forked.json['metadata'], { user_id: 'ada' });
   assert.equal((await ask('fork', as('ada'))).status, 200);
 });
