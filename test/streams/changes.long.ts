@@ -119,7 +119,7 @@ test("a person's token learns only the ids that it may read", async (t) => {
   for (const id of ['bob/gone', 'ada/gone']) await purge('people', id);
   for (const { filter, socket, cursor } of readers) {
     const listed = filter.includes('bob') ? {} : { 'ada/1': 'active 1' };
-    const changed = filter.includes('bob') ? {} : { ...listed, 'ada/gone': 'purged 2' };
+    const changed = filter === '&user=bob' ? {} : { ...listed, 'ada/gone': 'purged 2' };
     assert.deepEqual((await pages(token, '0', filter)).copy, listed, filter);
     assert.deepEqual((await pages(token, cursor, filter)).copy, changed, filter);
     await assertReaches(socket.copy, changed);

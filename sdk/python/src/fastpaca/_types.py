@@ -168,7 +168,7 @@ class _Left(TypedDict, total=False):
     """With ``user``: present if her listing no longer has the context."""
 
 
-class Change(_Left):
+class Change(_Left, TypedDict):
     id: str
     version: int
     last_seq: int
@@ -191,7 +191,7 @@ class _Others(TypedDict, total=False):
     """If a listing says ``has_others``: the messages that her export leaves out."""
 
 
-class Share(_Others):
+class Share(_Others, TypedDict):
     share: Literal["whole", "part", "none"]
     seqs: list[int]
     """With ``part``: her messages and the answers to them, removed ones too."""
