@@ -1,8 +1,8 @@
 /**
  * Twice a day, in the groups this node leads: has all replicas remove the bytes of expired contexts
- * from their files, and forgets the ids and departures that have had their time. All leaders begin at the same
- * cluster time, because groups share files. The work follows from replicated rows and that time, so
- * neither a restart nor a new leader postpones it.
+ * from their files, and deletes expired id reservations and departures. All leaders begin at the
+ * same cluster time, because groups share files. The work follows from replicated rows and that
+ * time, so neither a restart nor a new leader postpones it.
  */
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';

@@ -23,9 +23,8 @@ import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
 import { withPeople } from './people/note-people.ts';
-import { withDepartures } from './people/note-departures.ts';
+import { forgetDepartures, withDepartures } from './people/note-departures.ts';
 import { callerIn } from '../records/people/callers.ts';
-import { departuresWrite } from '../records/people/departures.ts';
 import { isFenced, setFence } from '../records/people/fences.ts';
 import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
@@ -55,10 +54,12 @@ const CONTEXT_UNITS_MAX = 256;
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   if (isArchiveCommand(command)) return applyArchiving(stored, validStamp(stampMs), command);
   if (command.type === 'fence') return setFence(stored, validStamp(stampMs), command);
-  if (command.type === 'forget_departures') return { ...RETENTION_DONE, writes: [departuresWrite(stored, { context: command.context, stampMs: validStamp(stampMs) }, [])] };
+  if (command.type === 'forget_departures') return forgetDepartures(stored, command.context, validStamp(stampMs));
   if (isFenced(stored, command, { round: 2 })) return refuse('write_fenced');
-  const applied = { command, outcome: applyToContext(stored, stampMs, command, format), stampMs: validStamp(stampMs), format };
-  return withDepartures(stored, { ...applied, outcome: withPeople(stored, applied) });
+  const entry = { command, stampMs: validStamp(stampMs), format };
+  const decided = applyToContext(stored, stampMs, command, format);
+  const noted = withPeople(stored, { ...entry, outcome: decided });
+  return withDepartures(stored, { ...entry, outcome: noted });
 }
 
 function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command, ArchiveCommand | { type: 'fence' | 'forget_departures' }>, format: number): Outcome {

@@ -1,9 +1,11 @@
 /** An applied command of a client, and what it shows of the people behind it. */
 import { seqsOf } from '../../../base/seq-ranges.ts';
 import type { Command } from '../../records/commands.ts';
+import { encodeConfig } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
 import { decodeMessageRow, hasAuthor, type MessageRow } from '../../records/message.ts';
-import type { Outcome } from '../../records/outcome.ts';
+import { indexWrites } from '../../records/metadata-index.ts';
+import type { Outcome, Target } from '../../records/outcome.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
 import { Removals } from '../../records/past-messages.ts';
 import type { Rows, Table, Write } from '../../records/tables.ts';
@@ -44,6 +46,17 @@ export function after(stored: Rows, writes: readonly Write[]): Pick<Rows, 'get'>
       return last === undefined ? stored.get(table, context, key) : (last.value ?? undefined);
     },
   };
+}
+
+/** The revision of the settings stays: no client has changed them. */
+export function ownershipChange(
+  rows: Pick<Rows, 'get'>,
+  { context, config: before }: Pick<Target, 'context' | 'config'>,
+  ownership: Ownership,
+): { config: ContextConfig; writes: Write[] } {
+  const config = { ...before, ownership };
+  const write = { table: 'config', context, key: '', value: encodeConfig(config) } as const;
+  return { config, writes: [write, ...indexWrites(rows, context, before, config)] };
 }
 
 /** '' if the request named nobody. */

@@ -9,24 +9,17 @@ import { mergePatch } from '../../../base/json.ts';
 import { holds } from '../../../base/seq-ranges.ts';
 import { authorRemoval, authorWrites, readAuthor, shareOf } from '../../records/people/authors.ts';
 import { removalOf, type CommandOf } from '../../records/commands.ts';
-import { encodeConfig, isVisible, ROOM_FORMAT } from '../../records/context-record.ts';
-import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
+import { isVisible, ROOM_FORMAT } from '../../records/context-record.ts';
+import type { ContextHeader } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { erasedSeqs } from '../../records/erasures.ts';
 import { personHash } from '../../records/people/fences.ts';
 import { leavesTraces, leftoversWrites } from '../../records/people/leftovers.ts';
-import { indexWrites } from '../../records/metadata-index.ts';
 import { answer, refuse, windowEvent, type Outcome, type Reply } from '../../records/outcome.ts';
 import type { Target } from '../../records/outcome.ts';
-import {
-  namesIn,
-  ownedBy,
-  ownershipOf,
-  USER_FIELD,
-  type Ownership,
-} from '../../records/people/ownership.ts';
+import { namesIn, ownedBy, ownershipOf, USER_FIELD } from '../../records/people/ownership.ts';
 import { isIdleBefore } from '../../records/retention.ts';
-import { listing, type Rows, type Write } from '../../records/tables.ts';
+import { listing, type Rows } from '../../records/tables.ts';
 import { tenantOf } from '../../records/tenants.ts';
 import { encodeCut } from '../../records/window-history.ts';
 import { afterStep } from '../edit-messages.ts';
@@ -36,6 +29,7 @@ import { indexedConfig, purge, type Proposal } from '../purge.ts';
 import { skipUsed } from '../skip-versions.ts';
 import { statusCut } from '../tombstone.ts';
 import type { Transaction } from '../transaction.ts';
+import { ownershipChange } from './change.ts';
 
 /** Messages of one command: each is a change of the window, and may read its history. */
 export const ERASED_AT_ONCE = 16;
@@ -78,16 +72,6 @@ function asShared(
   const changed = ownershipChange(rows, { context, config }, shared);
   const noted = authorWrites(rows, { context, person: before.owner }, author);
   return { header, config: changed.config, writes: [...changed.writes, ...noted] };
-}
-
-function ownershipChange(
-  rows: Rows,
-  { context, config: before }: Pick<Target, 'context' | 'config'>,
-  ownership: Ownership,
-): { config: ContextConfig; writes: Write[] } {
-  const config = { ...before, ownership };
-  const write = { table: 'config', context, key: '', value: encodeConfig(config) } as const;
-  return { config, writes: [write, ...indexWrites(rows, context, before, config)] };
 }
 
 export function eraseAuthor(tx: Transaction, command: CommandOf<'erase_author'>): Outcome {

@@ -5,6 +5,7 @@ import { personInKey, shareOf } from '../../records/people/authors.ts';
 import { departuresWrite } from '../../records/people/departures.ts';
 import { namesIn, ownershipOf } from '../../records/people/ownership.ts';
 import type { Rows, Write } from '../../records/tables.ts';
+import { RETENTION_DONE } from '../retention.ts';
 import { after, type Applied } from './change.ts';
 
 export function withDepartures(stored: Rows, applied: Applied): Outcome {
@@ -27,6 +28,10 @@ export function withDepartures(stored: Rows, applied: Applied): Outcome {
   if (departed.length === 0) return outcome;
   const write = departuresWrite(stored, { context, stampMs }, departed);
   return { ...outcome, writes: [...outcome.writes, write] };
+}
+
+export function forgetDepartures(rows: Rows, context: string, stampMs: number): Outcome {
+  return { ...RETENTION_DONE, writes: [departuresWrite(rows, { context, stampMs }, [])] };
 }
 
 function mayEndShare(write: Write): boolean {

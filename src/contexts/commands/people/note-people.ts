@@ -4,19 +4,24 @@
  */
 import { equalBytes } from '../../../base/codec.ts';
 import { rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
-import { decodeConfig, encodeConfig, isVisible } from '../../records/context-record.ts';
+import { decodeConfig, isVisible } from '../../records/context-record.ts';
 import { ROOM_FORMAT, type ContextConfig } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { decodeMessageRow, EDITS_MAX } from '../../records/message.ts';
-import { indexWrites } from '../../records/metadata-index.ts';
 import type { Outcome } from '../../records/outcome.ts';
 import { authorRemoval, authorRowIndexing, authorWrites } from '../../records/people/authors.ts';
-import { readAuthor, tracesOf, withTraces, type Traces } from '../../records/people/authors.ts';
+import {
+  personInKey,
+  readAuthor,
+  tracesOf,
+  withTraces,
+  type Traces,
+} from '../../records/people/authors.ts';
 import { afterMetadata, mayGetOwner, ownershipOf } from '../../records/people/ownership.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
 import type { Rows, Write } from '../../records/tables.ts';
 import { addedRows, after, drafterOf, draftOf, hadQuestion, isAuthored } from './change.ts';
-import { senderOf, writersOf, type Applied, type Change } from './change.ts';
+import { ownershipChange, senderOf, writersOf, type Applied, type Change } from './change.ts';
 import { firstSpeakerAfter } from './first-speaker.ts';
 import { ownerAfter } from './owner.ts';
 
@@ -65,10 +70,9 @@ function withIndexed(change: Change): Outcome {
   const { stored, command, outcome, config } = change;
   const { ownership = UNOWNED } = config;
   const restored = outcome.writes.filter(({ table }) => table === 'author');
-  const isRestored = (person: string): boolean =>
-    restored.some(({ key }) => key === JSON.stringify(person));
+  const restoredPeople = new Set(restored.map(({ key }) => personInKey(key)));
   const authors = writersOf(change, ownership).filter(
-    (person) => person !== ownership.owner && !isRestored(person),
+    (person) => person !== ownership.owner && !restoredPeople.has(person),
   );
   return withAdded(outcome, [
     ...restored.flatMap(({ key }) => authorRowIndexing(stored, command.context, key)),
@@ -92,10 +96,7 @@ function withOwnerAndAuthors(change: Change): Outcome {
   const ownership =
     authors.size > 0 && !decided.hasAuthors ? { ...decided, hasAuthors: true } : decided;
 
-  const writes = [...authors].flatMap(([person, kind]) => {
-    const traces = format >= ROOM_FORMAT && { traces: tracesIn(change, earlier, { person, kind }) };
-    return noteAuthor(change, { person, kind, ...traces });
-  });
+  const writes = noteAuthors(change, earlier, authors);
   if (merged !== undefined && !authors.has(merged))
     writes.push(...authorRemoval(stored, command.context, merged));
   // The feed reports only outcomes with a header, and the draft of a new author has none.
@@ -177,17 +178,31 @@ interface Noted {
   readonly traces?: Traces;
 }
 
-function tracesIn(change: Change, earlier: Ownership, { person, kind }: Noted): Traces {
-  const isSender = person === senderOf(change);
-  const isCreator = isSender && change.headerBefore === undefined;
-  const questions = addedRows(change).filter((row) => row.beginsTurn && row.author !== '');
-  const isFirstAsker = questions[0] !== undefined && personOf(questions[0], earlier) === person;
-  const asksFirst = isFirstAsker && (mayGetOwner(earlier) || !hadQuestion(change));
-  return {
-    isOpener: kind === 'formerOwner' || isCreator || asksFirst,
-    hasSetMetadata: isSender && change.command.type === 'put' && changesMetadata(change),
-    edited: isSender ? editedBySender(change, earlier) : [],
-  };
+function noteAuthors(
+  change: Change,
+  earlier: Ownership,
+  authors: ReadonlyMap<string, AuthorKind>,
+): Write[] {
+  if (authors.size === 0) return [];
+  const firstAsker = firstAskerOf(change, earlier);
+  return [...authors].flatMap(([person, kind]) => {
+    if (change.format < ROOM_FORMAT) return noteAuthor(change, { person, kind });
+    const isSender = person === senderOf(change);
+    const isCreator = isSender && change.headerBefore === undefined;
+    const traces = {
+      isOpener: kind === 'formerOwner' || isCreator || person === firstAsker,
+      hasSetMetadata: isSender && change.command.type === 'put' && changesMetadata(change),
+      edited: isSender ? editedBySender(change, earlier) : [],
+    };
+    return noteAuthor(change, { person, kind, traces });
+  });
+}
+
+/** The person who asks first in the context by this command, or ''. */
+function firstAskerOf(change: Change, earlier: Ownership): string {
+  const question = addedRows(change).find((row) => row.beginsTurn && row.author !== '');
+  if (question === undefined) return '';
+  return mayGetOwner(earlier) || !hadQuestion(change) ? personOf(question, earlier) : '';
 }
 
 /** The messages that the command replaces or votes on, and that are not the sender's. */
@@ -222,14 +237,12 @@ function noteAuthor(change: Change, { person, kind, traces }: Noted): Write[] {
   return authorWrites(stored, { context, person }, author);
 }
 
-/** The revision of the settings stays: no client has changed them. */
 function withOwnership(change: Change, ownership: Ownership): Outcome {
   const { stored, command, outcome, header, config } = change;
-  const { context } = command;
-  const next = { ...config, ownership };
-  const writes = outcome.writes.filter(({ table }) => table !== 'config');
-  writes.push({ table: 'config', context, key: '', value: encodeConfig(next) });
-  writes.push(...indexWrites(after(stored, writes), context, config, next));
+  const others = outcome.writes.filter(({ table }) => table !== 'config');
+  const target = { context: command.context, config };
+  const changed = ownershipChange(after(stored, others), target, ownership);
+  const writes = [...others, ...changed.writes];
   // Caches take settings only together with a header.
-  return { ...outcome, writes, header, config: isVisible(header) ? next : null };
+  return { ...outcome, writes, header, config: isVisible(header) ? changed.config : null };
 }
