@@ -154,7 +154,9 @@ WITH taken AS (
   RETURNING context_id, from_seq, to_seq
 ), texts AS (
   SELECT DISTINCT ON (m.context_id, m.seq) m.context_id, m.seq, content
-  FROM (SELECT m.* FROM taken t JOIN messages m ON m.context_id = t.context_id AND m.seq BETWEEN t.from_seq AND t.to_seq FOR SHARE OF m) AS m
+  -- For a plain join, the planner reads all messages of a small archive at each step.
+  FROM taken t CROSS JOIN LATERAL (
+      SELECT context_id, seq, parts FROM messages WHERE context_id = t.context_id AND seq BETWEEN t.from_seq AND t.to_seq ORDER BY seq FOR SHARE) AS m
     CROSS JOIN fastpaca_texts(m.parts) AS content
 ), emptied AS (
   -- An edit can leave a message without text.
@@ -164,7 +166,10 @@ WITH taken AS (
   SELECT context_id, seq, to_tsvector('simple', fastpaca_spaced(content)) FROM texts WHERE content IS NOT NULL
   ON CONFLICT (context_id, seq) DO UPDATE SET words = excluded.words
 )
-SELECT count(*)::int AS ranges, EXISTS (SELECT FROM fastpaca_unchecked_words) AS "hasUnchecked" FROM taken`;
+SELECT count(*)::int AS ranges, EXISTS (SELECT FROM fastpaca_unchecked_words) AS "hasUnchecked",
+  -- The statement still sees the ranges that it has deleted.
+  count(*) = (SELECT count(*) FROM (SELECT FROM fastpaca_unindexed ORDER BY id LIMIT ${STEP_RANGES + 1}) AS listed) AS "isLast"
+FROM taken`;
 
 /** Messages that one step checks. New ones wait for it, and erasures wait for the step that indexes them again. */
 const CHECKED_MESSAGES = 64;
@@ -379,9 +384,9 @@ export class ArchiveSearch {
   /** Indexes all that is listed, then lists some outdated words. False if there is nothing more to do for now. */
   private async indexRound(): Promise<boolean> {
     while (!this.isClosed) {
-      const [step] = (await this.indexer.query<{ ranges: number; hasUnchecked: boolean }>(INDEX_STEP)).rows;
+      const [step] = (await this.indexer.query<{ ranges: number; hasUnchecked: boolean; isLast: boolean }>(INDEX_STEP)).rows;
       if (step === undefined) break;
-      if (step.ranges === 0) return step.hasUnchecked && (await this.indexer.query(LIST_OUTDATED)).rows.length > 0;
+      if (step.ranges === 0 || step.isLast) return step.hasUnchecked && (await this.indexer.query(LIST_OUTDATED)).rows.length > 0;
     }
     return false;
   }

@@ -7,6 +7,7 @@ import type { ContextSlice } from '../../archiver/backlog.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import { ArchiveSetupError, type Queryable } from '../../archiver/postgres.ts';
 import { FOLDED_WORDS } from '../../archiver/search.ts';
+import { ArchiveSearch } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
 import { openAccess } from '../support/archive-access.ts';
@@ -400,4 +401,29 @@ test('a batch scans no table for each row, although the archive was analysed whi
   const { rows } = await own.query('SELECT relname, seq_tup_read FROM pg_stat_xact_user_tables WHERE seq_tup_read > 500');
   await own.query('COMMIT');
   assert.deepEqual(rows, []);
+});
+
+test('indexing a trickle reads its own messages, with and without statistics', async () => {
+  const { client: own } = await openTables();
+  const batch = (prefix: string, length: number) => Array.from({ length: 100 }, (_, i) => conversation(prefix + i, Array.from({ length }, () => ({}))).entry);
+  const log = { info: () => undefined, warn: () => assert.fail('the indexing failed'), error: () => undefined };
+  const rowsRead = async (): Promise<number> => (await own.query(`SELECT sum(seq_tup_read + idx_tup_fetch)::int AS count FROM pg_stat_xact_user_tables WHERE relname IN ('messages', 'message_words')`)).rows[0].count;
+  const indexAll = async (): Promise<void> => {
+    while ((await own.query('TABLE fastpaca_unindexed')).rows.length > 0) {
+      const search = new ArchiveSearch({ pool: own, indexer: own, isUpToDate: async () => true, log, random: () => 0 });
+      search.index();
+      await search.close();
+    }
+  };
+  await writeBatch(own, batch('old', 30));
+  await indexAll();
+  for (const statement of ['SELECT', 'ANALYZE']) {
+    await writeBatch(own, batch(statement, 1));
+    await own.query(`${statement}; BEGIN`);
+    const before = await rowsRead();
+    await indexAll();
+    const read = (await rowsRead()) - before;
+    await own.query('COMMIT');
+    assert.ok(read >= 100 && read <= 400, `${read} rows after ${statement}`);
+  }
 });
