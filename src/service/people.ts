@@ -16,6 +16,8 @@ export interface Requester {
   readonly sentAt: number;
   /** It says when an earlier attempt was sent. */
   readonly isRetry?: true;
+  /** Its connection is closed. */
+  readonly hasLeft?: () => boolean;
 }
 
 export interface PersonErasure {

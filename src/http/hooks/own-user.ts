@@ -48,7 +48,9 @@ export function requesterOf(request: FastifyRequest, named = ''): Requester {
   request.auditedUser = person;
   const age = retryAgeOf(request);
   const sentAt = request.arrivedAt - (age ?? 0);
-  return { person, sentAt, ...(age !== undefined && { isRetry: true }) };
+  const { socket } = request;
+  const hasLeft = (): boolean => socket.destroyed;
+  return { person, sentAt, hasLeft, ...(age !== undefined && { isRetry: true }) };
 }
 
 /** Milliseconds since the client's first attempt. Throws ApiError invalid_request. */
