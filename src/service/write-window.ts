@@ -52,6 +52,8 @@ export type WindowRequest = ValueOf<typeof WINDOW_REQUEST>;
 export interface Written {
   /** A JSON object and a line break. */
   readonly body: string;
+  /** Of the request's messages, in their order. */
+  readonly seqs: readonly number[];
   readonly replayed: boolean;
   /** The window to add to the answer, and its version. */
   readonly window?:

@@ -125,6 +125,25 @@ test('a line names the person of a write or a filter, and how far an erasure goe
   assert.deepEqual(details(), [{ purge: 'true', keep_id: 'true', if_version: '0' }]);
 });
 
+test('the line of each call that appends has the seq of its messages', async (t) => {
+  const { ask, store, trail } = await open(t);
+  const message = said('a');
+  const items = [{ role: 'user', content: 'a' }];
+  for (const [path, body, seqs, range] of [
+    ['contexts/c/messages', { message }, [7], [7, undefined]],
+    ['contexts/c/messages', { messages: [message, message] }, [7, 3], [3, 7]],
+    ['contexts/c/drafts/d/finish', { message }, [7], [7, undefined]],
+    ['contexts/c/rewind', { to_seq: 1, messages: [message] }, [7], [7, undefined]],
+    ['contexts/c/rewind', { to_seq: 1 }, [], [undefined, undefined]],
+    ['conversations/c/items', { items }, [7], [7, undefined]],
+  ] as const) {
+    store.seqs = seqs;
+    await ask(APP, `POST /${path}`, {}, body);
+    const [{ outcome, details }] = trail.take();
+    assert.deepEqual([outcome, details?.seq, details?.last_seq], ['ok', ...range], path);
+  }
+});
+
 test('a 401 has its reason, and no credential', async (t) => {
   const { ask, trail } = await open(t);
   const forged = await jwt({}, { alg: 'HS256' }, Buffer.from(`other-${SECRET}`));

@@ -99,7 +99,7 @@ test('details tell a call that destroys from a harmless one, without text', asyn
   const cases: [method: string, path: string, body: unknown, details: object][] = [
     ['POST', '/rewind', { to_seq: 2 }, { to_seq: 2 }],
     ['POST', '/rewind?erase=true', { to_seq: 0 }, { erase: 'true', to_seq: 0 }],
-    ['POST', '/rewind', { messages: [large], to_seq: 1 }, { messages: 1, to_seq: 1 }],
+    ['POST', '/rewind', { messages: [large], to_seq: 1 }, { messages: 1, to_seq: 1, seq: 3 }],
     ['POST', '/rewind', ' { "\\u0074o_seq" : 0 }', { to_seq: 0 }],
     ['POST', '/compact', { replacement: [] }, { replacement: 0 }],
     [
@@ -112,13 +112,13 @@ test('details tell a call that destroys from a harmless one, without text', asyn
       'POST',
       '/messages',
       { message: said('private', { id: 'm' }), upsert: true, window: true },
-      { upsert: true, window: true },
+      { upsert: true, window: true, seq: 3 },
     ],
     [
       'POST',
       '/messages',
       { message: said('private'), create: { ttl_seconds: 900, metadata: { a: 'private' } } },
-      { create: { ttl_seconds: 900, metadata: true } },
+      { create: { ttl_seconds: 900, metadata: true }, seq: 3 },
     ],
     ['PUT', '/messages/1', { message: said('private') }, { message: '1' }],
     ['DELETE', '/messages/1?erase=true', undefined, { message: '1', erase: 'true' }],

@@ -40,6 +40,7 @@ export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scan
   /** Thrown by every verb while set. */
   failure: Error | null = null;
   replayed = false;
+  seqs: readonly number[] = [];
   /** Answer of a purge: true once it is complete. */
   complete = false;
   /** Chunks of an export. */
@@ -173,7 +174,7 @@ export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scan
   }
 
   #written(): Written {
-    return { body: ANSWER.toString(), replayed: this.replayed };
+    return { body: ANSWER.toString(), seqs: this.seqs, replayed: this.replayed };
   }
 }
 

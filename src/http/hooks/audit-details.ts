@@ -1,4 +1,4 @@
-/** The `details` of an audit line that come from its URL. Those of the body are in src/ingest. */
+/** The `details` of an audit line from its URL and its result. Those of the body are in src/ingest. */
 import type { FastifyRequest } from 'fastify';
 import { FILTERS_MAX } from '../../base/constants.ts';
 
@@ -34,6 +34,12 @@ export function urlDetails(request: FastifyRequest): Record<string, unknown> {
       .map(([name, value]) => [clip(name), String(value).slice(0, length)]);
   const numbers = QUERY.map((name) => [name, query[name]]);
   return Object.fromEntries([...shown(texts, TEXT_MAX), ...shown(numbers, NUMBER_MAX)]);
+}
+
+/** The range of a write's messages. Those of an upsert can be in any order. */
+export function seqDetails(seqs: readonly number[]): object {
+  if (seqs.length === 0) return {};
+  return { seq: Math.min(...seqs), ...(seqs.length > 1 && { last_seq: Math.max(...seqs) }) };
 }
 
 /** Validation collects the filters in a map. A request that was refused before has none. */

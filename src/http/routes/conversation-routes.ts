@@ -15,6 +15,7 @@ import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import { RIGHTS } from '../../base/rights.ts';
 import { withAppSettings } from '../../service/index.ts';
+import { seqDetails } from '../hooks/audit-details.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import { appInOriginalUrl } from './app-calls.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
@@ -110,7 +111,10 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds ?? exemption };
     const from = requesterOf(request);
     if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config), RIGHTS, from);
-    else await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request), { from });
+    else {
+      const { seqs } = await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request), { from });
+      request.audited = { ...request.audited, ...seqDetails(seqs) };
+    }
     if (ofApp !== null) await store.put(id, ofApp);
     await store.noteOwnId(id);
     return sender.send(reply, 200, await readConversation(deps, id));
@@ -179,9 +183,9 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     const { items: given } = exactFields(bodyOf(request), ITEMS_BODY, config.depthMax) as { items: readonly unknown[] };
     const key = idempotencyKey(request.headers['idempotency-key']);
     const messages = messagesOf(given, key);
-    const { body } = await store.append(id, toJson({ messages }), key, () => clientOf(request), { from: requesterOf(request) });
-    const appended = (JSON.parse(body) as { messages: readonly { seq: number }[] }).messages;
-    return sender.sendValue(reply, 200, listOfItems(messages.flatMap((message, i) => itemsOf({ ...message, seq: appended[i]?.seq ?? 0 })), false));
+    const { seqs } = await store.append(id, toJson({ messages }), key, () => clientOf(request), { from: requesterOf(request) });
+    request.audited = seqDetails(seqs);
+    return sender.sendValue(reply, 200, listOfItems(messages.flatMap((message, i) => itemsOf({ ...message, seq: seqs[i] ?? 0 })), false));
   });
 
   const listItems = operation({

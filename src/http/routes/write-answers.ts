@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { WINDOW_REQUEST, type Written } from '../../service/index.ts';
 import { ApiError } from '../../base/errors.ts';
+import { seqDetails } from '../hooks/audit-details.ts';
 import { assertRight } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 import { ref } from './schemas.ts';
@@ -27,8 +28,9 @@ const END = Buffer.from('}\n');
 export async function sendWritten(
   { store, answers, sender }: ApiRouteDeps,
   reply: FastifyReply,
-  { body, replayed, window }: Written,
+  { body, seqs, replayed, window }: Written,
 ): Promise<void> {
+  reply.request.audited = seqDetails(seqs);
   if (replayed) reply.header('idempotent-replayed', 'true');
   const status = reply.statusCode;
   if (window === undefined) return void sender.send(reply, status, body);

@@ -124,7 +124,7 @@ test('keys, conditions, erase and the rights of the caller reach the store', asy
 
 test('a write stays a success if its window fails, or if the caller may not read it', async (t) => {
   const { store, as } = await open(t);
-  const written = { body: '{"seq":1}\n', replayed: true, window: { request: {} } };
+  const written = { body: '{"seq":1}\n', seqs: [1], replayed: true, window: { request: {} } };
   t.mock.method(store, 'append', async () => written);
   const read = t.mock.method(store, 'windowAfter', async () => ({
     body: Buffer.from('{"a":1}\n'),
