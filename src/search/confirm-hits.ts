@@ -54,7 +54,12 @@ async function isSameContext({ context, origin }: ArchivedHit, check: HitCheck):
   if (Date.parse(shown.created_at) !== origin.createdAt) return false;
   // The erasure of a person takes her id out of the metadata.
   const fields = { ...shown.retained, ...shown.metadata };
-  return check.metadata.every(([key, value]) => key in fields && String(fields[key]) === value);
+  return check.metadata.every(([key, value]) => hasText(fields[key], value));
+}
+
+/** As in SQL, a filter matches only scalars. */
+function hasText(field: unknown, text: string): boolean {
+  return ['string', 'number', 'boolean'].includes(typeof field) && String(field) === text;
 }
 
 async function isSameMessage(hit: ArchivedHit, { reads, client }: HitCheck): Promise<boolean> {

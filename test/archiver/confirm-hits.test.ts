@@ -12,7 +12,8 @@ import { KeptLog } from '../support/memory-archive.ts';
 const NOW = 1_700_000_000_000;
 const ORIGIN = { editedAt: null, createdAt: NOW, incarnation: 0 };
 const HIT = { context: 'c', seq: 1, score: 1, insertedAt: NOW, snippet: 'hello', origin: ORIGIN };
-const label = (user: string) => fixture.put({ metadataText: Buffer.from(`{"user_id":"${user}"}`) });
+const label = (user_id: unknown) =>
+  fixture.put({ metadataText: Buffer.from(JSON.stringify({ user_id })) });
 const edit = (change: object): Command => {
   const target = { context: 'c', seq: 1, idText: new Uint8Array(), ifVersion: -1, model: '' };
   return { type: 'edit', ...target, message: null, erase: false, ...change };
@@ -44,6 +45,8 @@ const DOUBTFUL: Record<string, Difference> = {
     command: edit({ message: fixture.message('user', [fixture.text('other')]) }),
   },
   'a former owner': { command: label('bob') },
+  'a label that has become an object': { command: label({ toString: 1 }) },
+  'a label that has become a list': { command: label(['ann']) },
   'an unknown context': { hit: { context: 'unknown' } },
   'an unknown message': { hit: { seq: 3 } },
   'another message at its place': { hit: { insertedAt: NOW + 1 } },
