@@ -1,8 +1,8 @@
 # Values of the chart. helm/README.md explains them; values.schema.json refuses unknown ones.
 
 image:
-  # With the chart of a checkout, set this to the image that you built and pushed.
-  repository: ghcr.io/fastpaca/context-store
+  # Required with the chart of a checkout: the image that you built and pushed.
+  repository: ""
   # Empty: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent

@@ -1,2 +1,2 @@
 # Defaults: three members, generated secrets.
-{}
+image: {repository: registry.example.com/context-store}

@@ -1,5 +1,6 @@
 # All features: archive, summaries, backups, TLS, monitoring, rotated and named keys, JWTs, tenants, audit, custom scheduling and resources.
 image:
+  repository: registry.example.com/context-store
   tag: 0.1.0@sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
   pullSecrets: [{name: registry}]
 replicas: 5

@@ -23,7 +23,7 @@ securityContext:
 {{- end }}
 
 {{- define "fastpaca.container" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+image: "{{ required "image.repository is empty: build and push the image, then pass --set image.repository=REGISTRY/NAME" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

@@ -12,6 +12,7 @@ import { isOpen, loadConfig, type Config } from '../../src/config/config.ts';
 import {
   CHART,
   HELM,
+  IMAGE,
   OLD_HELM,
   podEnv,
   podSpec,
@@ -77,7 +78,7 @@ test('the notes call a release open exactly if its nodes are', async (t) => {
     'auth.jwt.jwksSecret=issuer': false,
   };
   for (const [value, open] of Object.entries(cases)) {
-    const set = `auth.enabled=false,${value}`;
+    const set = `${IMAGE},auth.enabled=false,${value}`;
     const install = ['install', 'demo', CHART, '--namespace', 'chat', '--set', set, ...flags];
     const { stdout }: { stdout: string } = await run(HELM, install, HELM_ENV);
     const notes = stdout.slice(stdout.indexOf('NOTES:'));
@@ -123,7 +124,7 @@ test('values of an older release, as --reuse-values passes them, give the same p
   writeFileSync(join(dir, 'values.yaml'), stringify(values));
   const only = ['--kube-version', '1.30.0', '--show-only', 'templates/statefulset.yaml'];
   const pods = async (chart: string): Promise<string> =>
-    (await run(HELM, ['template', 'demo', chart, ...only], HELM_ENV)).stdout;
+    (await run(HELM, ['template', 'demo', chart, '--set', IMAGE, ...only], HELM_ENV)).stdout;
   assert.equal(await pods(dir), await pods(CHART));
 });
 

@@ -14,6 +14,8 @@ import { npmTool, tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 export const CHART = join(ROOT, 'helm');
+/** The only value that the chart requires. */
+export const IMAGE = 'image.repository=registry.example.com/context-store';
 export const HELM = tool('helm', 'newest');
 export const OLD_HELM = tool('helm', 'oldest');
 /** Helm without a cluster pretends to one; old ones pretend to one that is too old. */
@@ -116,7 +118,7 @@ export interface RenderOptions {
 
 /** `helm template demo` in namespace chat. Rejects with Helm's own words. */
 export async function render({ helm = HELM, chart = CHART, values, set = [], flags = ['--kube-version', KUBE_VERSION] }: RenderOptions = {}): Promise<Manifest[]> {
-  const args = ['template', 'demo', chart, '--namespace', 'chat', ...(values === undefined ? [] : ['--values', values]), ...set.flatMap((pair) => ['--set', pair]), ...flags];
+  const args = ['template', 'demo', chart, '--namespace', 'chat', ...(values === undefined ? [] : ['--values', values]), ...[IMAGE, ...set].flatMap((pair) => ['--set', pair]), ...flags];
   const { stdout } = await run(helm, args, { env: { HOME: tmpdir(), KUBECONFIG: '/dev/null' }, maxBuffer: 1 << 24 });
   return parseAllDocuments(stdout).flatMap((document) => {
     if (document.errors.length > 0) throw document.errors[0];

@@ -49,6 +49,10 @@ test('the pod that restores a backup in docs/backup.md fits those of the chart',
   assert.deepEqual({ ...pod.containers[0].securityContext, readOnlyRootFilesystem: true }, member.containers[0].securityContext);
 });
 
+test('the chart asks for its image', async () => {
+  for (const helm of [OLD_HELM, HELM]) await assert.rejects(run(helm, ['template', 'demo', CHART, '--kube-version', '1.30.0']), /--set image\.repository=/);
+});
+
 test('misspelt, missing and contradictory values are refused', async () => {
   const refused: [string, RegExp][] = [
     ['replica=3', /replica/],

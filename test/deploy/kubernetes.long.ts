@@ -7,14 +7,14 @@ import manifest from '../../package.json' with { type: 'json' };
 import { until } from '../support/processes.ts';
 import { RELEASES } from '../support/released.ts';
 import { ROOT } from '../support/programs.ts';
-import { CHART } from './chart.ts';
+import { CHART, IMAGE } from './chart.ts';
 import { certificateNames } from './kubernetes/documents.ts';
 import { ControlPlane } from './control-plane.ts';
 
 const RELEASED = RELEASES[1];
 const NEEDS_KUBELET = /^kubectl (--namespace \w+ )?(cp|exec|logs|port-forward) /;
 const CHART_PAGE = 'helm/README.md';
-const INSTALL = 'helm install fastpaca ./helm --namespace chat --create-namespace';
+const INSTALL = `helm install fastpaca ./helm --namespace chat --create-namespace --set ${IMAGE}`;
 const KUBECTL = 'kubectl --namespace chat';
 
 const read = (page: string): string => readFileSync(join(ROOT, page), 'utf8');
@@ -113,7 +113,7 @@ describe('Kubernetes', () => {
   ] as const) {
     test(`an upgrade from the released chart keeps pods and keys: ${values} values`, async () => {
       // Without a tag, the image follows the chart's version.
-      const file = `--values released/ci/${values}-values.yaml --set image.tag=0.1.0`;
+      const file = `--values released/ci/${values}-values.yaml --set ${IMAGE},image.tag=0.1.0`;
       await type(`${INSTALL.replace('./helm', './released')} ${file}`);
       await rolledOut(members);
       const released = [await podIds(), await keys()];
