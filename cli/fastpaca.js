@@ -29,8 +29,8 @@ if (!existsSync(pathTo('src/main.ts')) || import.meta.url.includes('/node_module
   // Of the packages @fastpaca/cli and fastpaca.
   const compiled = ['./dist/cli/src/main.js', '../dist/fastpaca.js'].find((path) => existsSync(pathTo(path)));
   const [major, minor] = process.versions.node.split('.').map(Number);
-  if (major < 20 || (major === 20 && minor < 12)) {
-    process.stderr.write(`fastpaca: needs Node 20.12 or newer, and this is ${process.versions.node}.\n`);
+  if (major < 20 || (major === 20 && minor < 19)) {
+    process.stderr.write(`fastpaca: needs Node 20.19 or newer, and this is ${process.versions.node}.\n`);
     process.exitCode = 1;
   } else if (compiled === undefined) {
     process.stderr.write('fastpaca: this package was not built, because its install script did not run. Run "npm ci && npm pack" in a clone of its repository, and install that file.\n');

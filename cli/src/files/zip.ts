@@ -79,15 +79,14 @@ async function readDirectory({ label, size, chunks }: Bytes) {
 }
 
 async function* readMember(zip: ZipFile, entry: Entry, label: string): AsyncGenerator<Buffer> {
-  // yauzl does not verify checksums, and zlib computes them from Node.js 20.15 on.
-  const verifies = typeof zlib.crc32 === 'function';
+  // yauzl does not verify checksums.
   let checksum = 0;
   try {
     for await (const chunk of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
-      if (verifies) checksum = zlib.crc32(chunk, checksum);
+      checksum = zlib.crc32(chunk, checksum);
       yield chunk;
     }
-    if (verifies && checksum !== entry.crc32) throw new Error('wrong checksum');
+    if (checksum !== entry.crc32) throw new Error('wrong checksum');
   } catch (error) {
     throw damaged(label, 'zip', error);
   }
