@@ -45,7 +45,7 @@ export function importCommand(program: Command): void {
     .argument('<file...>', 'JSON, JSON lines or CSV, also compressed; - is standard input')
     .option('--id <id>', 'name of the conversation, for a file with one; default: as in the file, else the name of the file')
     .option('--prefix <text>', 'put this before the id of each conversation')
-    .option('--join', 'the files are parts of one table: join rows that name the same conversation; they need ids, a seq or times')
+    .option('--join', 'the files are parts of one table: join rows that name the same conversation, or all rows with --id')
     .option('--dry-run', 'show what would be stored; needs no node')
     .option('--map <key=field,...>', 'the fields of rows in any layout; see below', parseMap)
     .option('--group-by <field>', 'the field that names the conversation of a row')

@@ -35,6 +35,7 @@ import { isMessage } from './messages.ts';
 import { noteDropped, noteMetadata } from './omissions.ts';
 import { isToolPart, partsOfChat, readParts, textPart } from './parts.ts';
 import { readTime } from './times.ts';
+import { noteLists, turnsOf, type Cell, type Turn } from './turn-lists.ts';
 import { UNBILLED, unbilledFields, usageIn } from './usage.ts';
 
 export class MappedRows implements Format {
@@ -171,6 +172,9 @@ export class MappedRows implements Format {
           : `the row has no value in ${quoted(conversation)}. Fill it in, also below merged cells, or leave conversation= out of --map.`,
       );
     }
+    if (this.#turns(row) !== null) {
+      return { id, arrangement: 'list', entries: [...this.#system(row), ...entries] };
+    }
     const isAlone =
       id === undefined && this.#map.role === undefined && reading.options.id === undefined;
     // Each request repeats the system prompt and the turns before it.
@@ -202,10 +206,9 @@ export class MappedRows implements Format {
         read.flatMap((path) => termsOf(row, path)),
       ),
     );
-    const said = role === undefined ? this.#pair(row, reading) : this.#single(row, fields, reading);
+    const said = this.#messages(row, fields, reading);
     const undated = { ...reading, options: { dates: 'ignore' } } as const;
     const position = readPosition(fields, time === undefined ? reading : undated);
-    const when = readTime(this.#get(row, time), reading) ?? position.time;
     const metadata = filtered(fields.rest(), isFilled);
     const unread = without(metadata, [this.#map.conversation, this.#map.system]);
     if (said.length === 0) {
@@ -220,16 +223,41 @@ export class MappedRows implements Format {
       usageIn(answer && unpacked(valueAt(row, answer))) ?? usageIn({ ...metadata, id: null });
     // The results of a message's calls come after it.
     const last = role === undefined ? said.length - 1 : 0;
-    return said.map(({ message }, index) => ({
+    return said.map(({ message, time: when }, index) => ({
       message:
         message && index === last
           ? { ...message, metadata: { ...metadata, ...message.metadata } }
           : message,
       usage: index === last && isAnswer(message?.role) ? usage : undefined,
-      time: when,
+      time: when ?? position.time,
       seq: position.seq,
       follows: index > 0,
     }));
+  }
+
+  /** Each has the time that the map names. */
+  #messages(row: Json, others: Fields, reading: Reading): Entry[] {
+    const turns = this.#turns(row);
+    if (turns !== null) {
+      reading.note('the lists of questions and answers are paired by position');
+      return turns.flatMap((turn) => dated(readTurn(turn), readTime(turn.time, reading)));
+    }
+    const { role, time } = this.#map;
+    const entries =
+      role === undefined ? this.#pair(row, reading) : this.#single(row, others, reading);
+    return dated(entries, readTime(this.#get(row, time), reading));
+  }
+
+  #turns(row: Json): Turn[] | null {
+    const { question, answer, time, calls, results } = this.#map;
+    // No field says to which turn a call belongs.
+    if ((calls ?? results) !== undefined) return null;
+    return turnsOf(this.#cell(row, question), this.#cell(row, answer), this.#cell(row, time));
+  }
+
+  /** `a+b` has no value of its own. */
+  #cell(row: Json, path: string | undefined): Cell {
+    return { path, value: termsOf(row, path).length === 1 ? this.#get(row, path) : undefined };
   }
 
   /** Takes from `others` the fields that Chat Completions has beside the content. */
@@ -237,6 +265,9 @@ export class MappedRows implements Format {
     const { role: path = '', text } = this.#map;
     const given = this.#get(row, path);
     if (given === undefined) throw new Refusal(lacks(row, path));
+    if (Array.isArray(given)) {
+      throw new Refusal(`the role in ${quoted(path)} is a list. Write one row for each message.`);
+    }
     if (!isScalar(given) || given === '') {
       throw new Refusal(`the role in ${quoted(path)} is empty or no text. Name another field.`);
     }
@@ -273,9 +304,12 @@ export class MappedRows implements Format {
   /** The fields may also hold a whole request and its response. */
   #pair(row: Json, reading: Reading): Entry[] {
     const { question, answer } = this.#map;
-    const given = [question, answer].map((path) =>
-      termsOf(row, path).length === 1 ? this.#get(row, path) : undefined,
+    const terms = [question, answer].flatMap((path) => termsOf(row, path));
+    noteLists(
+      terms.map((term) => this.#cell(row, term)),
+      reading,
     );
+    const given = [question, answer].map((path) => this.#cell(row, path).value);
     const [asked, answered] = hasMessages(unpacked(given[0])) ? given.map(unpacked) : given;
     const request = isScalar(asked) ? null : requestOf(asked);
     return [
@@ -308,6 +342,15 @@ export class MappedRows implements Format {
 
 function said(role: string, parts: readonly Json[]): Entry[] {
   return parts.length === 0 ? [] : [{ message: { role, parts } }];
+}
+
+function readTurn({ question, answer }: Turn): Entry[] {
+  const partsOf = (text: unknown): Json[] => (isFilled(text) ? readParts(text) : []);
+  return [...said('user', partsOf(question)), ...said('assistant', partsOf(answer))];
+}
+
+function dated(entries: readonly Entry[], time: number | undefined): Entry[] {
+  return entries.map((entry) => ({ ...entry, time }));
 }
 
 function isAnswer(role = ''): boolean {

@@ -259,7 +259,8 @@ function innerMessage(record: Json): Json | null {
 function readWrapped(record: Json, reading: Reading): Entry[] {
   const fields = new Fields(record);
   fields.take(fields.find(MESSAGE_COLUMNS));
-  const node = idOf(fields.take('id'));
+  const id = idOf(fields.take('id'));
+  const node = id ?? idOf(fields.get('messageid'));
   const { time, seq } = readPosition(fields, reading);
   noteMetadata(fields.rest(), reading);
   return readMessage(innerMessage(record), { ...reading, isCsv: false }).map(
@@ -270,7 +271,7 @@ function readWrapped(record: Json, reading: Reading): Entry[] {
       seq,
       message: message && {
         ...message,
-        id: message.id ?? node,
+        id: message.id ?? id,
         metadata: { ...fields.rest(), ...message.metadata },
       },
     }),

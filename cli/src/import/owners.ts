@@ -9,6 +9,7 @@ import {
   isText,
   knownRole,
   objectIn,
+  plainName,
   quoted,
   unpacked,
 } from '../formats/index.ts';
@@ -18,6 +19,19 @@ const FIELD =
   /^(?:(?:metadata|end|trace|langfuse)[\s_.-]?)?(user|customer|owner|account)[\s_.-]?(id|uuid)?$/i;
 /** Other names of a person. Each is kept under its own name only. */
 const PERSON = /^(uid|user[\s_.-]?(?:name|e-?mail)|(?:author|sender)[\s_.-]?id)$/i;
+const PEOPLE =
+  'user|customer|client|member|person|owner|creator|contact|visitor|guest|caller|requester|participant|actor|employee|patient|student';
+const SPEAKER = 'author|sender|speaker|from';
+const HANDLE = 'id|uuid|identifier|key|ref|no|number|name|handle|login';
+/** Plain names of further fields that may name a person. They only cause a note. */
+const MENTION = new RegExp(
+  `(${PEOPLE}|${SPEAKER})\\.?(${HANDLE})$|(email(address)?|phone(number)?)$|^(${PEOPLE}|createdby|login|(nick|full|first|last)name)$`,
+);
+/** In a record, these may hold the role. Only the metadata shows that they do not. */
+const BARE_SPEAKER = new RegExp(`^(${SPEAKER})$`, 'i');
+const NO_VALUE = /^(|null|none|nan|\\N)$/i;
+const NO_OWNER =
+  "a conversation has no user_id, so 'fastpaca erase' may miss it; rename the field that names its owner";
 /** Fields that are searched too. Only the first kind may be JSON in a text: nobody typed it. */
 const PACKED = /^(meta|extra|(request_?)?metadata)$/i;
 const NESTED = /^(trace|data|(additional_)?kwargs|fastpaca|langchain)$/;
@@ -27,8 +41,8 @@ const DEPTH_MAX = 3;
 /** A wrapper may name its exporter, and an answer a bot or an agent. */
 export const PLACES = { wrapper: 0, answer: 1, own: 2 } as const;
 
-/** `id` null: fields of this rank disagree. */
-type Owner = Readonly<{ kind: string; field: string; id: string | null; rank: number }>;
+/** `id` null: fields of this rank disagree. `id` absent: the field is only named in a note. */
+type Owner = Readonly<{ kind: string; field: string; id?: string | null; rank: number }>;
 export type Owners = readonly Owner[];
 
 export function ownersIn(record: Json, place: number, depth = 0): Owners {
@@ -37,16 +51,29 @@ export function ownersIn(record: Json, place: number, depth = 0): Owners {
       return ownersIn(objectIn(PACKED.test(field) ? unpacked(given) : given), place, depth + 1);
     }
     const [, kind, suffix] = FIELD.exec(field) ?? PERSON.exec(field) ?? [];
-    if (kind === undefined) return [];
+    if (kind === undefined) return MENTION.test(plainName(field)) ? mentionOf(field, given) : [];
     const value = unpacked(given);
     const { id: inner, _id, uuid } = objectIn(value);
     const id = idOf(inner ?? _id ?? uuid ?? value)?.trim() ?? '';
-    if (/^(|null|none|nan|\\N)$/i.test(id)) return [];
+    if (NO_VALUE.test(id)) return [];
     // A bare `user` may be a name, so an id wins wherever it stands.
     const strength = suffix?.toLowerCase() === 'id' ? 2 : Number(isJson(value) || !!suffix);
     const rank = strength * Object.keys(PLACES).length + place;
     return [{ kind: kind.toLowerCase(), field, id: id.replace(/^(\d+)\.0$/, '$1'), rank }];
   });
+}
+
+function mentionOf(field: string, value: unknown): Owners {
+  const { id, name, email } = objectIn(value);
+  const text = idOf(id ?? name ?? email ?? value)?.trim() ?? '';
+  if (NO_VALUE.test(text) || knownRole(text) !== undefined) return [];
+  return [{ kind: `mention ${field}`, field, rank: 0 }];
+}
+
+function speakersIn(metadata: Json = {}): Owners {
+  return Object.entries(metadata).flatMap(([field, value]) =>
+    BARE_SPEAKER.test(field) ? mentionOf(field, value) : [],
+  );
 }
 
 /** `record`: the one that the piece was read from. */
@@ -57,6 +84,11 @@ export function ownersOf({ entries, settings, isPartial }: Piece, record: Json):
     ...ownersIn(settings?.metadata ?? {}, PLACES.own),
     ...ownersIn(record, isPartial && entries[0] ? placeOf(entries[0]) : PLACES.own),
     ...entries.flatMap((entry) => ownersIn(entry.message?.metadata ?? {}, placeOf(entry))),
+    ...speakersIn(settings?.metadata),
+    // A mapped pair has its fields on the answer.
+    ...entries.flatMap((entry) =>
+      entry.follows || placeOf(entry) === PLACES.own ? speakersIn(entry.message?.metadata) : [],
+    ),
   ];
 }
 
@@ -98,9 +130,16 @@ export function merged(...lists: readonly (Owners | undefined)[]): Owners {
 }
 
 /** Fields for the metadata of a conversation: each as the file spells it, and `user_id`. */
-export function ownerFields(owners: Owners, own: Json, note: (text: string) => void): Json {
+export function ownerFields(
+  owners: Owners,
+  own: Json,
+  note: (text: string, field?: string) => void,
+): Json {
   const fields: Record<string, unknown> = {};
+  const hasUser = owners.some(({ kind }) => kind === 'user');
   for (const { kind, field, id } of owners) {
+    if (!hasUser) note(NO_OWNER, field);
+    if (id === undefined) continue;
     if (id === null || metadataTerm('user_id', id) === null) {
       const cause = id === null ? 'several values' : 'too long a value';
       note(

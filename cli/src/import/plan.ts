@@ -23,7 +23,14 @@ import {
   type Json,
   type Piece,
 } from '../formats/index.ts';
-import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId, rowKeys } from './comparison.ts';
+import {
+  continuesSeq,
+  hasFileForEachRow,
+  haveOtherOwners,
+  isSameMessage,
+  isUniqueId,
+  rowKeys,
+} from './comparison.ts';
 import { FileDirection } from './direction.ts';
 import { checkBytes, checkConversation, checkCount, checkMessage } from './limits.ts';
 import { depthOf, fileBytesOf } from './limits.ts';
@@ -42,6 +49,8 @@ const NOTES_MAX = 100;
 /** Fields that one note lists. */
 const FIELDS_MAX = 100;
 const APART = 'Import files of different people one by one, each with its own --prefix.';
+const JOIN =
+  'If the files are parts of one conversation, pass --join, and --id unless they name it.';
 /** Key of rows whose conversation gets its name at the end of the file. No id is empty. */
 export const UNNAMED = '';
 
@@ -61,7 +70,7 @@ interface Origin {
 }
 
 /** A piece in the spool. */
-interface Head extends Origin, Omit<Piece, 'id' | 'entries' | 'isPartial'> {
+interface Head extends Origin, Omit<Piece, 'id' | 'entries'> {
   readonly slots: Slot[];
 }
 
@@ -109,6 +118,9 @@ export class Plan {
   readonly #directions = new Map<number, FileDirection>();
   #copies = 0;
   #sources = 0;
+  #looseFiles = 0;
+  /** The first name that `--id` has replaced. */
+  #renamed: string | undefined;
 
   constructor(options: PlanOptions, spool = new Spool()) {
     this.#options = options;
@@ -119,6 +131,23 @@ export class Plan {
     if (field !== undefined) return this.#noteField(place, text, field);
     if (this.notes.has(text) || this.notes.size > NOTES_MAX) return;
     this.notes.set(this.notes.size < NOTES_MAX ? text : 'further notes are not shown', place);
+  }
+
+  /** For a file that may be a part of a conversation, but became one of its own. */
+  noteLooseFile(place: string): void {
+    this.#looseFiles += 1;
+    if (this.#looseFiles < 2) return;
+    this.note(
+      place,
+      'each file is a conversation of its own; if they are parts of one, pass --id NAME --join',
+    );
+  }
+
+  /** `id`: the conversation that the rows of a file name, in an import with `--id`. */
+  noteRenamed(place: string, id: string | undefined): void {
+    this.#renamed ??= id;
+    if (id === undefined || id === this.#renamed) return;
+    this.note(place, 'the files name different conversations, which --id makes one');
   }
 
   newCopy(): number {
@@ -138,11 +167,7 @@ export class Plan {
   }
 
   /** Throws Refusal. */
-  add(
-    id: string,
-    { entries, id: _id, isPartial: _isPartial, ...piece }: Piece,
-    origin: Origin,
-  ): void {
+  add(id: string, { entries, id: _id, ...piece }: Piece, origin: Origin): void {
     const slots = entries.map((entry, index) => {
       if (entries.length === 1) return this.#slotOf(entry, origin.place);
       const name = `message ${index + (entries[0]?.edge === 'first' ? 0 : 1)}`;
@@ -169,9 +194,9 @@ export class Plan {
       const own = settings.metadata ?? {};
       // An export of this store keeps its metadata.
       const owners = head.settings?.token_budget === undefined ? (head.owners ?? []) : [];
-      const owner = ownerFields(owners, own, (text) => this.note(place, text));
+      const owner = ownerFields(owners, own, (text, field) => this.note(place, text, field));
       // The owner comes first, since only the first fields are indexed.
-      if (owners.length > 0) settings.metadata = { ...owner, ...own, ...owner };
+      if (Object.keys(owner).length > 0) settings.metadata = { ...owner, ...own, ...owner };
       const branches = this.#branchesOf(name, head);
       for (;;) {
         const { done, value: branch } = at(place, () => branches.next());
@@ -342,16 +367,22 @@ export class Plan {
   }
 
   #branchesOf(id: string, head: Head): Generator<Branch, void> {
-    const { slots, arrangement, current, place, source } = head;
+    const { slots, current, place, source } = head;
     const note = (text: string): void => this.note(place, text);
     const seen = new Map<string, Slot>();
     const isJoined = slots.some(({ file }) => file !== slots[0]?.file);
     if (isJoined) note('rows of several files that name the same conversation are joined');
+    const arrangement = isJoined && head.arrangement === 'list' ? 'rows' : head.arrangement;
+    const isAskedFor = isJoined && this.#options.join === true;
+    if (isAskedFor) {
+      note('where rows do not give their order, files follow the numbers in their names');
+    }
     // Pages and dumps may overlap.
     const overlapping = new Set([slots[0]?.file]);
     const clashing = new Set<string | undefined>();
     const prompt = slots.find(({ edge }) => edge === 'first');
-    const keyOf = rowKeys(isJoined);
+    // Files of one row are no dumps: two of them may well share a time or a turn.
+    const keyOf = rowKeys(isJoined && !(isAskedFor && hasFileForEachRow(slots)));
     const isNew = (slot: Slot): boolean => {
       if (!isRows(arrangement) || !hasMessage(slot)) return true;
       if (slot.edge === 'first') return slot === prompt;
@@ -373,7 +404,7 @@ export class Plan {
       );
     };
     const rows = slots.filter(isNew);
-    if (isJoined && arrangement === 'rows' && this.#options.join !== true && !isUniqueId(id)) {
+    if (isJoined && arrangement === 'rows' && !isAskedFor && !isUniqueId(id)) {
       const stranger =
         this.#ofOtherOwner(slots) ??
         (continuesSeq(rows.filter((slot) => slot !== prompt))
@@ -418,8 +449,10 @@ export class Plan {
       haveOtherOwners(a.settings?.metadata, b.settings?.metadata) ||
       short.some((slot, index) => !isSameMessage(timed(slot), timed(long[index] ?? slot)))
     ) {
+      const mayJoin = a.source !== b.source && a.isPartial === true && b.isPartial === true;
+      const remedy = mayJoin ? `${JOIN} ${APART}` : APART;
       throw new Refusal(
-        `${b.place}: the conversation ${quoted(id)} has other messages at ${a.place}. Give each its own "id". ${APART}`,
+        `${b.place}: the conversation ${quoted(id)} has other messages at ${a.place}. Give each its own "id". ${remedy}`,
       );
     }
     for (const [index, slot] of long.entries()) slot.usage ??= short[index]?.usage;

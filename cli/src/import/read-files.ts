@@ -28,13 +28,13 @@ import {
 import { adviceOf } from './advice.ts';
 import { depthOf } from './limits.ts';
 import { merged, ownersIn, ownersOf, PLACES, withAuthors, type Owners } from './owners.ts';
-import { Plan, UNNAMED } from './plan.ts';
+import { Plan, UNNAMED, type PlanOptions } from './plan.ts';
 
-export interface FileOptions extends ReadOptions {
+export interface FileOptions extends ReadOptions, Pick<PlanOptions, 'join'> {
   readonly onProgress?: (bytes: number) => void;
 }
 
-/** Rows with the id of their conversation, and with an id, seq or time, are joined across files. */
+/** The copy of the rows that are joined across files. */
 const SHARED_COPY = 0;
 /** A guessed map is tried on this much of a file, so that a refusal comes soon. */
 const TRIAL_BYTES = 4 * 1024 * 1024;
@@ -43,6 +43,22 @@ const FORMER_ID_FIELDS = ['id', 'context', 'chatId', 'thread_id', 'session_id', 
 /** Fields that may tell conversations apart, but do not say so. */
 const OWNER_FIELD =
   /^(ticket|room|channel|case|topic|conv|convo|dialog|dialogue|chat|conversation|thread|session|user|customer)[\s_-]?(id|key|no|number|name|title)?$/i;
+
+export async function readFiles(
+  files: readonly string[],
+  plan: Plan,
+  options: FileOptions,
+): Promise<void> {
+  const ordered = options.join === true ? inOrderOfNumbers(files) : files;
+  for (const file of new Set(ordered)) await readFile(file, plan, options);
+}
+
+/** A shell lists `10.json` before `2.json`. Names without numbers keep their order. */
+function inOrderOfNumbers(files: readonly string[]): string[] {
+  const collator = new Intl.Collator('en', { numeric: true });
+  const numbersIn = (file: string): string => file.match(/\d+/g)?.join(' ') ?? '';
+  return files.toSorted((a, b) => collator.compare(numbersIn(a), numbersIn(b)));
+}
 
 /** Throws CliError or Refusal, both with the place. */
 export async function readFile(file: string, plan: Plan, options: FileOptions): Promise<void> {
@@ -111,6 +127,8 @@ class SourceReader {
   readonly #formats: ReturnType<typeof createFormats>;
   #isCsv = false;
   #count = 0;
+  /** Rows that name no conversation, and that `--id` would gather. */
+  #looseRows = 0;
   #large: LargeObject | null = null;
   /** The first row of the file, to which the others are compared. */
   #firstRow: {
@@ -150,6 +168,9 @@ class SourceReader {
     if (this.#firstRow !== null && this.#firstRow.id === undefined) {
       this.#plan.nameRows(this.#name(undefined));
     }
+    const isPart = this.#options.join === true ? this.#looseRows > 0 : this.#looseRows === 1;
+    if (isPart && this.#firstChat === undefined) this.#plan.noteLooseFile(label);
+    if (this.#options.id !== undefined) this.#plan.noteRenamed(label, this.#firstChat);
     if (this.#count > 0) return;
     if (this.#onlyEvents !== undefined) throw this.#onlyEvents;
     // Coding agents leave files with only a title beside their sessions.
@@ -265,21 +286,38 @@ class SourceReader {
     }
   }
 
-  #targetOf({ id, isPartial, entries }: Piece, record: Json, place: string): Target {
+  #targetOf(piece: Piece, record: Json, place: string): Target {
+    const { id, isPartial } = piece;
+    const { id: given } = this.#options;
+    if (this.#isLoose(piece)) this.#looseRows += 1;
     if (isPartial !== true) return { id: this.#name(id), copy: this.#plan.newCopy() };
     const isFirst = this.#firstRow === null;
     const first = (this.#firstRow ??= {
       id,
       record,
-      copy: id !== undefined && entries.every(hasPlace) ? SHARED_COPY : this.#plan.newCopy(),
+      copy: this.#isShared(piece) ? SHARED_COPY : this.#plan.newCopy(),
     });
     this.#noteChat(id, place);
-    const { id: given } = this.#options;
     if ((isFirst && id !== undefined) || (given !== undefined && this.#hasSeveralChats))
       this.#name(id);
     if (first.id !== undefined) return { id: given ?? id ?? first.id, copy: first.copy };
     if (given === undefined) this.#checkOwner(record, place);
     return { id: UNNAMED, copy: first.copy };
+  }
+
+  #isLoose({ id, isPartial, entries }: Piece): boolean {
+    const { id: given, map } = this.#options;
+    if ((id ?? given) !== undefined) return false;
+    const isPair =
+      map?.question !== undefined && entries.filter(({ edge }) => edge !== 'first').length <= 2;
+    return isPartial === true || isPair;
+  }
+
+  /** Whether other files may continue the conversation of this row. */
+  #isShared({ id, entries }: Piece): boolean {
+    const { id: given, join } = this.#options;
+    if (join === true) return (id ?? given) !== undefined;
+    return id !== undefined && entries.every(hasPlace);
   }
 
   /** Refuses a file in which some rows name several conversations, and another row none. */

@@ -1,0 +1,53 @@
+/** Rows that keep their questions in one list, and their answers in another. */
+import { isScalar, isText, listIn, objectIn, quoted } from './fields.ts';
+import { Refusal, type Reading } from './format.ts';
+
+/** A field that `--map` names. */
+export interface Cell {
+  readonly path: string | undefined;
+  readonly value: unknown;
+}
+
+export interface Turn {
+  readonly question: unknown;
+  readonly answer: unknown;
+  readonly time: unknown;
+}
+
+/** Null unless both are lists of texts, of more than one turn. Throws Refusal. */
+export function turnsOf(questions: Cell, answers: Cell, times: Cell): Turn[] | null {
+  if (!isTextList(questions.value) || !isTextList(answers.value)) return null;
+  const count = questions.value.length;
+  if (count < 2 && answers.value.length < 2) return null;
+  for (const { path, value } of [answers, times]) {
+    if (!Array.isArray(value) || value.length === count) continue;
+    // A greeting, an open question and a failed call each shift the pairs in another way.
+    throw new Refusal(
+      `the lists ${quoted(questions.path)} and ${quoted(path)} have ${count} and ${value.length} elements, so their turns cannot be paired. Put null where one is missing.`,
+    );
+  }
+  return questions.value.map((question, index) => ({
+    question,
+    answer: listIn(answers.value)[index],
+    time: Array.isArray(times.value) ? times.value[index] : times.value,
+  }));
+}
+
+/** For the fields of one turn. Their lists may be parts of a message, or further turns. */
+export function noteLists(cells: readonly Cell[], { note }: Reading): void {
+  const lists = cells.filter(({ value }) => mayBeTurns(value));
+  for (const { path, value } of lists) {
+    if (lists.length > 1 || isTextList(value)) note('lists that are stored as one turn', path);
+  }
+}
+
+function isTextList(value: unknown): value is readonly unknown[] {
+  return Array.isArray(value) && value.every((each) => each === null || isScalar(each));
+}
+
+function mayBeTurns(value: unknown): boolean {
+  // A list of JSON or Python in a text, which somebody may also have typed.
+  if (isText(value)) return /^\[\s*["']/.test(value) && value.endsWith(']');
+  const speakers = new Set(listIn(value).map((each) => objectIn(each)['role']));
+  return listIn(value).length > 1 && speakers.size === 1;
+}
