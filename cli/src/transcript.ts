@@ -1,4 +1,5 @@
 /** Messages as people read them: text, and tool calls beside their results, whatever format they are stored in. */
+import { stringFrom } from '../../src/base/json.ts';
 import { CallPairs } from '../../src/messages/call-pairs.ts';
 import { asTyped } from '../../src/messages/native-parts.ts';
 import { ROLES } from '../../src/messages/roles.ts';
@@ -46,7 +47,7 @@ export class Transcript {
     const answers: { call: Call; result: string }[] = [];
     const orphans: string[] = [];
     for (const item of nextItems(message, this.#pairs)) {
-      const type = String(item['type']);
+      const type = stringFrom(item['type']);
       if (type === 'message') {
         const parts = item['content'] as readonly Item[];
         texts.push(textOf(parts.filter((part) => !isFile(part))));
@@ -80,7 +81,7 @@ function callOf(type: string, item: Item): Call {
   const isHosted = item['call_id'] === undefined;
   const { id, status: _status, type: _type, name: _name, ...rest } = item;
   const input = INPUT_FIELDS.map((field) => item[field]).find((value) => value != null) ?? rest;
-  return { id: String(item['call_id'] ?? id ?? ''), name: toolNameOf(type, item) || type, input: typeof input === 'string' ? input : JSON.stringify(input), results: [], isHosted };
+  return { id: stringFrom(item['call_id'] ?? id ?? ''), name: toolNameOf(type, item) || type, input: typeof input === 'string' ? input : JSON.stringify(input), results: [], isHosted };
 }
 
 /** Text of content parts, with a note for each file. */
@@ -96,7 +97,7 @@ function isFile({ type }: Item): boolean {
 
 export function fileNote(part: Item): string {
   const name = part['filename'] ?? part['file_id'] ?? '';
-  return `[${String(part['type']).replace('input_', '')}${name === '' ? '' : ` ${String(name)}`}]`;
+  return `[${stringFrom(part['type']).replace('input_', '')}${name === '' ? '' : ` ${stringFrom(name)}`}]`;
 }
 
 function reasoningOf(part: Item): string[] {

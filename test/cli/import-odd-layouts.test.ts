@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Spool } from '../../cli/src/files/spool.ts';
+import { createFormats, objectIn, readRecord, Refusal } from '../../cli/src/formats/index.ts';
 import { parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFiles } from '../../cli/src/import/read-files.ts';
 import { save } from './files-fixtures.ts';
+import { SAMPLES } from './import-samples.ts';
 
 /** Each value is a file. They are passed in alphabetical order, as a shell does. */
 async function read(files: readonly unknown[], options: ImportOptions = {}) {
@@ -110,4 +112,34 @@ test('a column that names a person but makes no owner gets a note', async () => 
   const others = 'sender,content,user_agent,order_id,email\nclient,Hi,curl,7,\n';
   const role = new Map([['client', 'user']]);
   assert.doesNotMatch((await read([others], { role })).notes, /no user_id/);
+});
+
+/** Copies of a value, each with one member replaced. */
+function* withEachReplaced(value: unknown, odd: unknown): Generator<unknown> {
+  if (typeof value !== 'object' || value === null) return;
+  for (const [key, member] of Object.entries(value)) {
+    for (const other of [odd, ...withEachReplaced(member, odd)]) {
+      yield Array.isArray(value) ? value.with(Number(key), other) : { ...value, [key]: other };
+    }
+  }
+}
+
+function readRecords(records: readonly unknown[], formats = createFormats()): void {
+  for (const record of records.flat().map(objectIn)) {
+    const format = formats.find(({ recognises }) => recognises(record));
+    const result = format && readRecord(format, record, { options: {}, isCsv: false, note() {} });
+    if (result && 'records' in result) readRecords(result.records, formats);
+  }
+}
+
+test('an object with a member toString, in any field of any format, is read or refused', () => {
+  for (const { records } of SAMPLES) {
+    for (const changed of withEachReplaced(records, { toString: 1 })) {
+      try {
+        readRecords(changed as unknown[]);
+      } catch (error) {
+        if (!(error instanceof Refusal)) throw error;
+      }
+    }
+  }
 });

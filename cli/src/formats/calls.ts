@@ -1,4 +1,5 @@
 /** Tool calls and their results in the fields beside the content of a message. */
+import { stringFrom } from '../../../src/base/json.ts';
 import { isDeepStrictEqual } from 'node:util';
 import {
   classifyPart,
@@ -104,7 +105,7 @@ function hasAllOf(call: Call, other: Call): boolean {
 function callIn(part: Json): Call | null {
   const { role, callId } = classifyPart(part);
   if (role !== PartRole.call && role !== PartRole.both) return null;
-  const type = String(partType(part));
+  const type = stringFrom(partType(part));
   const inner = objectIn(part[type] ?? part);
   const name = toolNameOf(type, inner);
   const input = unpacked(INPUT_FIELDS.map((field) => inner[field]).find((each) => each != null));

@@ -2,6 +2,7 @@
  * Messages with a role and content: those of chat APIs, the AI SDK, ShareGPT, and the tables of
  * applications. Fields without a meaning here become metadata.
  */
+import { stringFrom } from '../../../src/base/json.ts';
 import { CHAT_MESSAGE_FIELDS } from '../../../src/messages/chat-messages.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import { ROLES, speakerNamed } from '../../../src/messages/roles.ts';
@@ -278,8 +279,10 @@ function takeContent(fields: Fields, role: string, { isCsv }: Reading): unknown 
 function isPartList(value: unknown): boolean {
   const isPart = (part: Json): boolean => {
     const { type, text, toolCallId, image_url: url } = part;
-    if (String(type).startsWith('tool_') && isToolPart(part)) return true;
-    return /text$|^tool-|^image/.test(String(type)) && (text ?? toolCallId ?? url) !== undefined;
+    if (stringFrom(type).startsWith('tool_') && isToolPart(part)) return true;
+    return (
+      /text$|^tool-|^image/.test(stringFrom(type)) && (text ?? toolCallId ?? url) !== undefined
+    );
   };
   const parts = listIn(value).map(objectIn);
   return parts.every(({ type }) => isText(type)) && parts.some(isPart);

@@ -123,6 +123,11 @@ export function parseExactly(text: string): unknown {
   return JSON.parse(text, keepDigits);
 }
 
+/** For content of any type: an object or a list keeps its members, as JSON. */
+export function asText(value: unknown): string {
+  return isScalar(value) ? String(value) : (JSON.stringify(value ?? undefined) ?? '');
+}
+
 /** A short value for an error. */
 export function quoted(value: unknown): string {
   const text = isScalar(value) ? String(value) : (JSON.stringify(value) ?? '');

@@ -2,6 +2,7 @@
  * Sessions of the Gemini CLI: one object, or a log that lists a message again when it has grown.
  * Each listing adds only what is new, so a session that continues can be imported again.
  */
+import { stringFrom } from '../../../src/base/json.ts';
 import { createHash } from 'node:crypto';
 import { readChatMessage } from './chat-messages.ts';
 import { scalarsOf } from './conversations.ts';
@@ -102,12 +103,14 @@ class Session {
   /** Newer versions repeat the results of calls as a message of the user. */
   #text(content: unknown): Json[] {
     return readParts(isFilled(content) ? content : null).filter(
-      (part) => !this.#calls.has(String(objectIn(part['functionResponse'])['id'])),
+      (part) => !this.#calls.has(stringFrom(objectIn(part['functionResponse'])['id'])),
     );
   }
 
   #call({ id, name, args, result, status }: Json): Json[] {
-    const isRunning = /^(validating|scheduled|executing|awaiting_approval)$/.test(String(status));
+    const isRunning = /^(validating|scheduled|executing|awaiting_approval)$/.test(
+      stringFrom(status),
+    );
     if (isRunning || (isText(id) && this.#calls.has(id))) return [];
     if (isText(id)) this.#calls.add(id);
     const response = objectIn(objectIn(listIn(result)[0])['functionResponse'])['response'];

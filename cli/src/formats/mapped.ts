@@ -13,6 +13,7 @@ import {
 } from './conversations.ts';
 import { eventNote, isEvent } from './events.ts';
 import {
+  asText,
   described,
   Fields,
   filtered,
@@ -336,7 +337,7 @@ export class MappedRows implements Format {
       return isFilled(value) ? at(quoted(term), () => readParts(value)) : [];
     });
     const isPlain = parts.length > 1 && parts.every((part) => partType(part) === 'text');
-    return isPlain ? [textPart(parts.map(({ text }) => text).join('\n\n'))] : parts;
+    return isPlain ? [textPart(parts.map(({ text }) => asText(text)).join('\n\n'))] : parts;
   }
 }
 

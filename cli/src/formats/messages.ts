@@ -2,6 +2,7 @@
  * Layouts of single messages. Those of frameworks are stored as their adapters store them, so
  * that the adapters can continue an imported conversation.
  */
+import { stringFrom } from '../../../src/base/json.ts';
 import { asTyped } from '../../../src/messages/native-parts.ts';
 import { speakerNamed } from '../../../src/messages/roles.ts';
 import { isPydanticFile, isPydanticPart } from '../../../src/messages/part-types.ts';
@@ -179,7 +180,7 @@ function readLangChain(record: Json, reading: Reading): Entry[] {
   };
   const stored = fromStored({ type, data: fields }) as ForeignMessage;
   // A message with a role of its own has no type that windows know.
-  if (/^(chat|generic)$/.test(type) && /^(assistant|system)$/i.test(String(data['role']))) {
+  if (/^(chat|generic)$/.test(type) && /^(assistant|system)$/i.test(stringFrom(data['role']))) {
     return [readChatMessage(data, reading)];
   }
   const position = readPosition(new Fields({ ...extra, ...record }), reading);
@@ -197,7 +198,7 @@ function olderCalls({ tool_calls: calls, [OLDER_CALL]: call }: Json): Json[] {
     .map(objectIn)
     .map(({ id, function: inner }) => {
       const { name, arguments: args } = objectIn(inner);
-      return { id: id ?? `call_${String(name)}`, name, args: unpacked(args) };
+      return { id: id ?? `call_${stringFrom(name)}`, name, args: unpacked(args) };
     });
 }
 

@@ -2,6 +2,7 @@
  * Content of foreign messages as parts. A layout that the server's renderer reads stays as it is;
  * only the others are translated.
  */
+import { stringFrom } from '../../../src/base/json.ts';
 import { chatParts } from '../../../src/messages/chat-messages.ts';
 import { isSnakeCase, respelled } from '../../../src/messages/gemini-spelling.ts';
 import { GEMINI_MEMBERS } from '../../../src/messages/native-parts.ts';
@@ -76,7 +77,7 @@ export function isToolPart(part: Json): boolean {
 /** Marks the calls and results that the server would take for other parts. It pairs them in order. */
 export function pairable(message: ForeignMessage): ForeignMessage {
   const parts = message.parts.map((part) => {
-    const type = String(part['type']);
+    const type = stringFrom(part['type']);
     const field = type === 'tool_result' ? 'tool_use_id' : 'id';
     const lacksId = !isToolPart(part) || typeof part[field] === 'number';
     return lacksId && /^(function|tool_use|tool_result)$/.test(type)
@@ -85,7 +86,8 @@ export function pairable(message: ForeignMessage): ForeignMessage {
   });
   // Inside a result, windows would show a part with data.
   const isContent = (part: Json): boolean =>
-    classifyPart(part, message).role === PartRole.none && !String(part['type']).startsWith('data-');
+    classifyPart(part, message).role === PartRole.none &&
+    !stringFrom(part['type']).startsWith('data-');
   if (speakerNamed(message.role) !== 'tool' || parts.length === 0 || !parts.every(isContent))
     return { ...message, parts };
   // The last part holds the tool's name, which belongs to the whole result.
@@ -117,7 +119,7 @@ function readPart(part: unknown): Json {
 function typedPart(part: Json): Json {
   if (isOfVersion4(part)) return fromVersion4(part);
   const { type, text, think } = part;
-  const inner = objectIn(part[String(type)]);
+  const inner = objectIn(part[stringFrom(type)]);
   // OpenAI's threads.
   if (type === 'text' && isJson(text) && typeof text['value'] === 'string') {
     const { value, annotations } = text;
@@ -144,7 +146,7 @@ function typedPart(part: Json): Json {
   }
   const renamed = isTracedTool(part) ? tracedTool(part) : renamedPart(part);
   if (renamed !== null) return renamed;
-  return type !== 'text' && /^\s*text\s*$/i.test(String(type))
+  return type !== 'text' && /^\s*text\s*$/i.test(stringFrom(type))
     ? typedPart({ ...part, type: 'text' })
     : part;
 }
@@ -159,15 +161,15 @@ function renamedPart(part: Json): Json | null {
     if (Object.keys(part).every((key) => /^(type|id|index)$/.test(key))) return null;
     throw new Refusal(`a text part is ${described(part)}. Put its text into "text".`);
   }
-  if (/^(reasoning|thinking)$|\.TextReasoningContent$/.test(String(type))) {
+  if (/^(reasoning|thinking)$|\.TextReasoningContent$/.test(stringFrom(type))) {
     const text = objectIn(given)['text'] ?? given;
     return typeof text === 'string' ? { type: 'reasoning', text } : null;
   }
   if (type === 'tool_call' && isText(value)) return callPart(unpacked(value));
   if (type === 'blob' && isText(content)) return inlineFile(content, mediaType);
   if (type === 'uri' && isText(uri))
-    return filePart(uri, mediaType ?? `${String(part['modality'])}/*`);
-  const kind = /^(image|video|audio)_url$/.exec(String(type))?.[1];
+    return filePart(uri, mediaType ?? `${stringFrom(part['modality'])}/*`);
+  const kind = /^(image|video|audio)_url$/.exec(stringFrom(type))?.[1];
   return kind !== undefined && isText(value) ? filePart(value, `${kind}/*`) : null;
 }
 

@@ -1,6 +1,6 @@
 /** Sessions of the coding agent pi: a header, then a tree of entries. Version 1 has no ids. */
 import { scalarsOf } from './conversations.ts';
-import { idOf, isJson, isText, listIn, objectIn, quoted, type Json } from './fields.ts';
+import { asText, idOf, isJson, isText, listIn, objectIn, quoted, type Json } from './fields.ts';
 import type { ForeignMessage, Format, Reading } from './format.ts';
 import { textPart } from './parts.ts';
 import { logPiece } from './sessions.ts';
@@ -50,7 +50,7 @@ function messageIn(record: Json, { note }: Reading): ForeignMessage | null {
     return { role: 'tool', parts: [isError === true ? { ...result, is_error: true } : result] };
   }
   if (role === 'bashExecution' && rest['excludeFromContext'] !== true) {
-    const text = `$ ${String(rest['command'])}\n${String(rest['output'] ?? '')}`;
+    const text = `$ ${asText(rest['command'])}\n${asText(rest['output'])}`;
     return { role: 'user', parts: [textPart(text)] };
   }
   if (content !== undefined) {

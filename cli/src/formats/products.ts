@@ -1,8 +1,10 @@
 /** Exports of chat products. Each is a tree, in which an edit or another answer begins a branch. */
+import { stringFrom } from '../../../src/base/json.ts';
 import { PartRole, roleOfType } from '../../../src/messages/tool-parts.ts';
 import { readChatMessage } from './chat-messages.ts';
 import { noteOthers, scalarsOf } from './conversations.ts';
 import {
+  asText,
   filtered,
   idOf,
   isFilled,
@@ -180,7 +182,7 @@ function stepOf(mapping: Json, start: string): string | undefined {
     const { role } = objectIn(author);
     if (role !== 'tool')
       return role === 'assistant' && isText(recipient) && recipient !== 'all' ? node : undefined;
-    node = String(parent);
+    node = stringFrom(parent);
   }
   return undefined;
 }
@@ -195,18 +197,21 @@ function chatGptMessage(
   const { model_slug: model, attachments, initial_text: progress } = objectIn(metadata);
   const documents = listIn(attachments)
     .map(objectIn)
-    .filter((file) => !String(file['mime_type']).startsWith('image/'));
+    .filter((file) => !stringFrom(file['mime_type']).startsWith('image/'));
   const said = [
     ...chatGptParts(objectIn(content), reading),
     ...documents.map((file) => namedFile(file['name'], reading)),
   ];
   if (said.length === 0) return null;
   // The export of o1 and o3 has their thinking as the message of a tool.
-  if (role === 'tool' && (name === 'a8km123' || /^(Thinking|Reasoning)$/.test(String(progress)))) {
+  if (
+    role === 'tool' &&
+    (name === 'a8km123' || /^(Thinking|Reasoning)$/.test(stringFrom(progress)))
+  ) {
     const parts = said.map((part) => ('text' in part ? { ...part, type: 'reasoning' } : part));
     return { id: idOf(id), role: 'assistant', parts, metadata: filtered({ model }, isFilled) };
   }
-  const input = said.map(({ text }) => text).join('\n');
+  const input = said.map(({ text }) => asText(text)).join('\n');
   return {
     id: idOf(id),
     role:
@@ -284,7 +289,7 @@ function claudeEntry(message: Json, reading: Reading): Entry {
   for (const file of read) names.delete(file['file_name']);
   const parts = [
     ...read.map((file) =>
-      textPart(`[${String(file['file_name'])}]\n${String(file['extracted_content'])}`),
+      textPart(`[${asText(file['file_name'])}]\n${asText(file['extracted_content'])}`),
     ),
     ...[...names].map((name) => namedFile(name, reading)),
     ...readParts(isFilled(content) ? content : text).map(claudePart),
@@ -297,7 +302,7 @@ function claudeEntry(message: Json, reading: Reading): Entry {
 function claudePart(block: Json): Json {
   const { type, text, thinking, id, name, input, tool_use_id, content, is_error } = block;
   if (type === 'thinking') return { type: 'reasoning', text: thinking };
-  if (roleOfType(String(type)) === PartRole.call) return { type, id, name, input };
+  if (roleOfType(stringFrom(type)) === PartRole.call) return { type, id, name, input };
   if (type !== 'tool_result') {
     return typeof text === 'string' ? textPart(text) : { type: 'data-claude', data: block };
   }
@@ -368,7 +373,7 @@ function libreChatEntry(message: Json, reading: Reading): Entry {
     ...rest
   } = message;
   const attached = listIn(files).map((file) => namedFile(objectIn(file)['filename'], reading));
-  const role = String(isCreatedByUser).toLowerCase() === 'true' ? 'user' : 'assistant';
+  const role = stringFrom(isCreatedByUser).toLowerCase() === 'true' ? 'user' : 'assistant';
   const parts = [...readParts(isFilled(content) ? unpacked(content) : text), ...attached];
   return readChatMessage({ ...rest, id: messageId, role, content: parts }, reading);
 }

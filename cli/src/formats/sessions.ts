@@ -1,4 +1,5 @@
 /** Session logs of coding agents. A record depends on earlier ones, so each file gets its own reader. */
+import { numberFrom, stringFrom } from '../../../src/base/json.ts';
 import { messageOfItem } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { splitEntry } from '../../../sdk/src/adapters/claude-agent-sdk/claude-entries.ts';
@@ -85,7 +86,7 @@ function usageOf(message: Json): Entry['usage'] {
 
 /** Other agents write such logs too, with the messages of their provider. */
 function messageIn(record: Json, reading: Reading): ForeignMessage {
-  const { role, parts, claude } = splitEntry({ ...record, type: String(record['type']) });
+  const { role, parts, claude } = splitEntry({ ...record, type: stringFrom(record['type']) });
   const isForeign = role === 'entry' && isMessage(record['message']);
   const [foreign] = isForeign ? readMessage(record['message'], reading) : [];
   return (
@@ -125,8 +126,8 @@ export function codex(): Format {
         const message = messageOfItem(isBlock ? { ...payload, output: [output] } : payload);
         return next({ message, time });
       }
-      if (payload['type'] === 'thread_rolled_back' && Number(payload['num_turns']) > 0) {
-        return next({ message: null, parent: turns.splice(-Number(payload['num_turns']))[0] });
+      if (payload['type'] === 'thread_rolled_back' && numberFrom(payload['num_turns']) > 0) {
+        return next({ message: null, parent: turns.splice(-numberFrom(payload['num_turns']))[0] });
       }
       if (record['type'] === 'turn_context') ({ model } = payload);
       // The event is repeated with the same total until the next call.
@@ -155,5 +156,5 @@ export function logPiece(id: string | undefined, entry: Entry): Piece {
 /** Parallel results and local commands fork the chain too, but only a prompt begins a branch. */
 function beginsBranch(parts: readonly Json[]): boolean {
   const hasResult = parts.some((part) => part['type'] === 'tool_result' || isToolPart(part));
-  return !hasResult && !LOCAL_COMMAND.test(String(parts[0]?.['text']));
+  return !hasResult && !LOCAL_COMMAND.test(stringFrom(parts[0]?.['text']));
 }

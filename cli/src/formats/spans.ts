@@ -2,6 +2,7 @@
  * Spans of OpenTelemetry, alone or in the JSON of OTLP, Tempo and Jaeger. Their attributes follow
  * the GenAI conventions, OpenLLMetry or OpenInference.
  */
+import { stringFrom } from '../../../src/base/json.ts';
 import {
   Fields,
   isFilled,
@@ -110,7 +111,7 @@ function attributesOf(value: unknown): Json {
     return isJson(pairs) ? attributesOf(listIn(pairs['values'])) : Object.values(given)[0];
   };
   return Object.fromEntries(
-    value.map(objectIn).map((pair) => [String(pair['key']), plain(pair['value'])]),
+    value.map(objectIn).map((pair) => [stringFrom(pair['key']), plain(pair['value'])]),
   );
 }
 

@@ -1,4 +1,5 @@
 /** Completes the model calls of a Langfuse trace with what its other observations have. */
+import { stringFrom } from '../../../src/base/json.ts';
 import { classifyPart, PartRole, roleOfType } from '../../../src/messages/tool-parts.ts';
 import { answerIn } from './conversations.ts';
 import { isFilled, isText, listIn, objectIn, unpacked, type Json } from './fields.ts';
@@ -37,7 +38,7 @@ export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
     isText(each['parentObservationId']) ? byId.get(each['parentObservationId']) : undefined;
   const sorted = given
     .map(objectIn)
-    .toSorted((a, b) => String(a['startTime']).localeCompare(String(b['startTime'])));
+    .toSorted((a, b) => stringFrom(a['startTime']).localeCompare(stringFrom(b['startTime'])));
   const threads: Threads = new Map();
   const runs = new Map<Json, Run>();
   const changed = new Map<unknown, Json | null>();
@@ -49,7 +50,7 @@ export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
     if (call['type'] !== 'GENERATION') continue;
     // Two libraries have logged this call, and the outer one no messages.
     const isTwice = parent['type'] === 'GENERATION' && messagesIn(parent).length === 0;
-    const isEnclosed = ENCLOSING.test(String(parent['name'])) && messagesIn(call).length > 0;
+    const isEnclosed = ENCLOSING.test(stringFrom(parent['name'])) && messagesIn(call).length > 0;
     if (isTwice || isEnclosed) changed.set(parent, skip('log a call a second time', reading));
     const output = isTwice && call['output'] === 'None' ? parent['output'] : call['output'];
     const whole = withWholeInput({ ...call, output }, { parent, run, threads }, reading);
@@ -98,7 +99,7 @@ function continued(
     return thread === undefined ? own : [...thread, ...turnsOf(input.slice(end), reading)];
   }
   const [result] = partsIn(own.slice(0, 1)).filter(({ type }) =>
-    /_(response|output)$/.test(String(type)),
+    /_(response|output)$/.test(stringFrom(type)),
   );
   return [...((result && threads.get(callIdOf(result))) ?? []), ...own];
 }
@@ -126,7 +127,7 @@ function messagesIn({ input }: Json): readonly unknown[] {
 }
 
 function callsIn(answer: readonly unknown[]): Json[] {
-  return partsIn(answer).filter(({ type }) => roleOfType(String(type)) === PartRole.call);
+  return partsIn(answer).filter(({ type }) => roleOfType(stringFrom(type)) === PartRole.call);
 }
 
 function partsIn(messages: readonly unknown[]): Json[] {
@@ -137,7 +138,7 @@ function partsIn(messages: readonly unknown[]): Json[] {
 }
 
 function callIdOf(part: Json): string {
-  return classifyPart(part).callId || String(part['id']);
+  return classifyPart(part).callId || stringFrom(part['id']);
 }
 
 /** Langfuse writes text as a JSON string in some exports. */

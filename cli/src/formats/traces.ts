@@ -2,6 +2,7 @@
  * Model calls in tracing tools. Many libraries write into one trace, so a call that cannot be read
  * is reported and does not stop the others.
  */
+import { stringFrom } from '../../../src/base/json.ts';
 import { knownRole } from './chat-messages.ts';
 import { answerIn } from './conversations.ts';
 import {
@@ -42,11 +43,11 @@ export const LANGFUSE: Format = {
   read(record, reading) {
     const { id, type, name, input, output, observations } = record;
     if (listIn(observations).some(isJson)) return { records: withEarlierTurns(record, reading) };
-    if (type !== undefined && String(type).toUpperCase() !== 'GENERATION') {
+    if (type !== undefined && stringFrom(type).toUpperCase() !== 'GENERATION') {
       return skip('are no model calls', reading);
     }
     const response = decoded(output);
-    const isCall = type !== undefined && !ENCLOSING.test(String(name));
+    const isCall = type !== undefined && !ENCLOSING.test(stringFrom(name));
     const usage = isCall ? (usageIn(modelled(response, record)) ?? usageIn(record)) : undefined;
     const time = new Fields(record).first('endtime', 'starttime', 'timestamp');
     return readTrace(

@@ -1,4 +1,5 @@
 /** Decides whether two conversations with the same id are copies of each other. */
+import { stringFrom } from '../../../src/base/json.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { asTyped } from '../../../src/messages/native-parts.ts';
 import { CHAT_FIELDS } from '../../../src/messages/part-types.ts';
@@ -72,7 +73,7 @@ export function isSameMessage(a: ForeignMessage, b: ForeignMessage): boolean {
 export function isSameContent(stored: ForeignMessage, expected: ForeignMessage): boolean {
   if (!hasSameHead(stored, expected)) return false;
   const isOld = ({ type, [CHAT_FIELDS]: fields }: Json): boolean =>
-    !/^(function|dynamic-tool|file)$|_call$/.test(String(type)) &&
+    !/^(function|dynamic-tool|file)$|_call$/.test(stringFrom(type)) &&
     !(type === 'reasoning' && fields);
   if (haveSameParts(stored, expected)) return true;
   return meanTheSame(partsToday({ ...stored, metadata: {} }), partsToday(expected).filter(isOld));
@@ -134,7 +135,9 @@ function contentsOf({ tool_call_id: callId, [CHAT_FIELDS]: _fields, ...given }: 
   }
   if (typeof text === 'string') return [text];
   if (type === 'data-cache-point') return [];
-  const file = /^(file|image|document)$/.test(String(type)) ? (url ?? data ?? source) : undefined;
+  const file = /^(file|image|document)$/.test(stringFrom(type))
+    ? (url ?? data ?? source)
+    : undefined;
   if (file === undefined) return [JSON.stringify(part)];
   return [FILE + (isText(file) ? file.replace(/^data:.*?,/, '') : JSON.stringify(file))];
 }

@@ -1,4 +1,5 @@
 /** Stores unknown parts as data, so that windows do not show them as JSON text. */
+import { stringFrom } from '../../../src/base/json.ts';
 import type { CallPairs } from '../../../src/messages/call-pairs.ts';
 import { classifyPart, PartRole, toolNameOf } from '../../../src/messages/tool-parts.ts';
 import { partType } from '../../../src/messages/part-types.ts';
@@ -22,7 +23,7 @@ export function withoutJson(
   calls.beginMessage(message.role);
   const parts = message.parts.map((part) => {
     const { role, callId } = classifyPart(part, message);
-    const partKind = String(partType(part));
+    const partKind = stringFrom(partType(part));
     if (role === PartRole.call || role === PartRole.both)
       calls.addCall(callId, toolNameOf(partKind, objectIn(part[partKind] ?? part)), true);
     const lacksCall =
