@@ -261,13 +261,12 @@ function readWrapped(record: Json, reading: Reading): Entry[] {
   const fields = new Fields(record);
   fields.take(fields.find(MESSAGE_COLUMNS));
   const id = idOf(fields.take('id'));
-  const node = id ?? idOf(fields.get('messageid'));
   const { time, seq } = readPosition(fields, reading);
   noteMetadata(fields.rest(), reading);
   return readMessage(innerMessage(record), { ...reading, isCsv: false }).map(
     ({ message, ...entry }) => ({
       ...entry,
-      node,
+      node: id ?? message?.id ?? idOf(fields.get('messageid')),
       time: time ?? entry.time,
       seq,
       message: message && {

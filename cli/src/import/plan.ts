@@ -374,8 +374,10 @@ export class Plan {
     if (isJoined) note('rows of several files that name the same conversation are joined');
     const arrangement = isJoined && head.arrangement === 'list' ? 'rows' : head.arrangement;
     const isAskedFor = isJoined && this.#options.join === true;
-    if (isAskedFor) {
-      note('where rows do not give their order, files follow the numbers in their names');
+    if (isAskedFor && slots.some(({ edge, seq, time }) => (edge ?? seq ?? time) === undefined)) {
+      note(
+        'rows have no seq or time: unless they have ids, repeats are kept, and files follow the numbers in their names',
+      );
     }
     // Pages and dumps may overlap.
     const overlapping = new Set([slots[0]?.file]);
