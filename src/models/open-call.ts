@@ -235,9 +235,9 @@ function endedError(error: unknown): unknown {
       'The call has expired, because its node could not reach the cluster. Retry.',
     );
   }
-  return new ApiError(
-    'draft_ended',
-    'The call has been ended by its retry, or by a request for its draft.',
-    { reason },
-  );
+  const message =
+    reason === 'stopped'
+      ? 'The call has been stopped, because its question was changed or removed, or on request.'
+      : 'The call has been ended by its retry, or by a request for its draft.';
+  return new ApiError('draft_ended', message, { reason });
 }

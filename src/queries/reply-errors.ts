@@ -32,7 +32,7 @@ const ENDED: Readonly<Record<DraftEnd, string>> = {
   finished: 'finished: its messages are in the log',
   deleted: 'deleted',
   expired: 'expired: no chunk came within its ttl_seconds',
-  stopped: 'stopped: somebody asked for its end',
+  stopped: 'stopped: somebody asked for its end, or changed or removed its question',
 };
 
 export function replyError(id: string, reply: Extract<Reply, { readonly ok: false }>): ApiError {

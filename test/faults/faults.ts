@@ -393,6 +393,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/models/calls/commands.test.ts',
     test: 'a late end learns whether its call was lost, and is refused with chunks',
   },
+  'answer-withdrawn-question': {
+    source: 'src/contexts/commands/withdrawals.ts',
+    from: "type === 'message_replaced' || ",
+    to: '',
+    file: 'test/gateway/turns/withdrawals.test.ts',
+    test: 'no stored answer follows a question that the model was not asked',
+  },
   'ignore-tenant': {
     source: 'src/http/hooks/callers.ts',
     from: 'storedId(grant.tenant, id)',

@@ -43,6 +43,7 @@ import type { Rows } from '../records/tables.ts';
 import { plainId } from '../records/tenants.ts';
 import { tombstone, undelete } from './tombstone.ts';
 import { reportUsage } from './usage-reports.ts';
+import { mayWithdraw, withWithdrawals } from './withdrawals.ts';
 import { withWrites } from '../window/window-items.ts';
 
 const CONTEXT_UNITS_MAX = 256;
@@ -82,12 +83,20 @@ function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command,
   return endingCopy(outcome, context, { before, stampMs: validStamp(stampMs) });
 }
 
-function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' | 'forget_departures' }>, format: number): Outcome {
+type RowsCommand = Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' | 'forget_departures' }>;
+
+function applyToRows(stored: Rows, stampMs: number, command: RowsCommand, format: number): Outcome {
+  const begin = (): Transaction => new Transaction(stored, { context: command.context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) });
+  if (command.type === 'erase_author') return eraseAuthor(begin(), command);
+  const outcome = applyWithEffects(stored, stampMs, command, format);
+  return format >= ROOM_FORMAT && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome) : outcome;
+}
+
+function applyWithEffects(stored: Rows, stampMs: number, command: Exclude<RowsCommand, { type: 'erase_author' }>, format: number): Outcome {
   const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, { format: CALL_FORMAT, commandFormat: format }) });
   if (command.type === 'call_begin') return beginCall(begin(), command, format);
   if (command.type === 'call_end') return endCall(begin(), command);
-  if (command.type === 'erase_author') return eraseAuthor(new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) }), command);
   if (command.type === 'ledger_add') return addToLedger(stored, command);
   const outcome = applyStep(stored, stampMs, command, { format, commandFormat: format });
   return mayHaveEffects(command, outcome) ? withEffects(begin(), { command, outcome, format }) : outcome;

@@ -7,6 +7,7 @@
  *   call_end                         as that command says        changes nothing
  *   its expiry, or its retry         lost                        adds only usage and times
  *   an erasure, or a draft's route   stopped                     adds only usage and times
+ *   a change of its question         stopped                     adds only usage and times
  *   a purge, also with keep_id       unmeasured, in the ledger   changes nothing
  */
 import { equalBytes } from '../../base/codec.ts';
@@ -60,7 +61,7 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
   const { version } = target.header;
   const caller = format >= ROOM_FORMAT && callerIn(target, command.origin);
   const report = { ...command.report, ...caller, version };
-  const draft = { ...newDraft(command, target.stampMs), call: report };
+  const draft = { ...newDraft(command, { ...target, format }), call: report };
   tx.add({ writes: [draftWrite(context, call, draft)] });
   return tx.outcome(begunReply(target));
 }

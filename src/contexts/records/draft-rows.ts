@@ -37,7 +37,11 @@ const BASE_DRAFT = record({
   version: UINT,
 });
 /** `call`: the draft belongs to a call of a model, which gets this record if it does not end by itself. */
-const DRAFT = withOptional(BASE_DRAFT, 'call', USAGE);
+const CALL_DRAFT = withOptional(BASE_DRAFT, 'call', USAGE);
+const ASKED = record({ version: UINT, lastSeq: UINT });
+export interface Asked extends ValueOf<typeof ASKED> {}
+/** `asked`: the log that ends with the draft's question (commands/withdrawals.ts). Needs ROOM_FORMAT. */
+const DRAFT = withOptional(CALL_DRAFT, 'asked', ASKED, 1);
 export interface Draft extends ValueOf<typeof DRAFT> {}
 export const { encode: encodeDraft, decode: decodeDraft } = row(DRAFT);
 

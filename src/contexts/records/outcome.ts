@@ -10,7 +10,7 @@ import type { Rows, Write } from './tables.ts';
 /** Refusals without further fields. */
 type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'write_fenced' | 'context_lost';
 
-/** Why a draft ended. `stopped`: without messages, after somebody asked for the end. */
+/** Why a draft ended. `stopped`: without messages, after somebody asked for the end or withdrew its question. */
 export type DraftEnd = 'finished' | 'deleted' | 'expired' | 'stopped';
 
 /** The answer to a command. Plain JSON: it travels between nodes. */

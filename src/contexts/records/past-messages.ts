@@ -69,12 +69,12 @@ export class Removals {
   }
 
   /** Ranges of the last `count` current messages before `end`; fewer where there are not so many. */
-  lastCurrent(end: number, count: number): SeqRanges {
+  lastCurrent(end: number, count: number, version = Number.MAX_SAFE_INTEGER): SeqRanges {
     let ranges: SeqRanges = [];
     let left = count;
     for (let to = end; to > 1 && left > 0; ) {
       const from = this.#hasAny ? Math.max(1, Math.floor((to - 1) / BLOCK_SEQS) * BLOCK_SEQS) : Math.max(1, to - left);
-      const current = this.current(from, to);
+      const current = this.current(from, to, version);
       const found = within(current, lastOf(current, left), to);
       ranges = join(found, ranges);
       left -= countOf(found);

@@ -104,7 +104,7 @@ class Conversation {
     if (outcome === undefined) assert.fail();
     for (const other of others) assert.deepEqual(other, outcome, `${why}: replicas answer the same`);
     const { reply, events } = outcome;
-    const { erasures } = this.#log;
+    const { erasures, messages } = this.#log;
     let isDone = true;
     if ('draft' in command) {
       this.#drafts.messages = this.#log.lastSeq;
@@ -116,6 +116,8 @@ class Conversation {
     assert.equal(reply.ok, isDone, `${why}: ${codeOf(reply)}`);
     if (!reply.ok) assert.deepEqual(this.#rows.head, before, `${why}: refused`);
     if (this.#log.erasures > erasures) this.#drafts.discard({ withOpen: command.type === 'clear' });
+    const changed = messages.find((each, i) => each !== this.#log.messages[i]);
+    if (changed !== undefined) this.#drafts.followChange(this.#rows, changed.seq, at(this.#seconds));
     // An erasure withdraws a replacement that may quote the message, by a compaction of its own.
     const cuts = new Cuts(this.#rows, 'c');
     const made = Array.from({ length: cuts.count - before.cutCount }, (_, i) => cuts.at(cuts.count - i));

@@ -37,6 +37,8 @@ interface ModelDraft {
   readonly adds: string[][];
   since: number;
   isStopped: boolean;
+  /** Its question is among the messages up to this seq. */
+  askedSeq: number;
   seq: number;
 }
 
@@ -108,6 +110,16 @@ export class DraftsModel {
     assert.deepEqual(listDrafts(rows, 'c').open, open);
   }
 
+  /** Only a change of a message from before a draft may stop it. withdrawals.test.ts checks which changes must. */
+  followChange(rows: MemoryRows, firstSeq: number, now: number): void {
+    for (const [id, draft] of this.drafts) {
+      if (draft.state !== 'open' || firstSeq > draft.askedSeq) continue;
+      const stored = readDraft(rows, 'c', id);
+      if (stored?.state === 'stopped') this.#close(draft, 'stopped', now);
+      else draft.askedSeq = stored?.asked?.lastSeq ?? 0;
+    }
+  }
+
   /** An erasure deletes the ended drafts, and that of all messages the open ones too. */
   discard({ withOpen }: { withOpen: boolean }): void {
     for (const [id, { state }] of this.drafts) if (withOpen || state !== 'open') this.drafts.delete(id);
@@ -118,7 +130,7 @@ export class DraftsModel {
     if (draft !== undefined) return { ok: false, code: 'draft_ended', reason: draft.state, seq: draft.seq };
     const count = [...this.drafts.values()].filter(({ state }) => state === 'open').length;
     if (count === OPEN_MAX) return { ok: false, code: 'too_many_drafts', open: OPEN_MAX };
-    this.drafts.set(id, { state: 'open', adds: [], since: now, isStopped: false, seq: 0 });
+    this.drafts.set(id, { state: 'open', adds: [], since: now, isStopped: false, askedSeq: this.messages, seq: 0 });
     return { ok: true, type: 'draft', offset: 0, isStopped: false };
   }
 

@@ -1,0 +1,138 @@
+/**
+ * An answer needs its question: a command that changes or removes the question of an open draft
+ * also ends that draft as stopped. A model call is a draft too, and gets its record (effects.ts).
+ *
+ * The question is taken from the log as it was when the draft was opened. It is the user's newest
+ * messages in a row, and the tool results that the model has yet to answer:
+ *
+ *   system  user  assistant  user  user  call  result  call  result  | opened |  user
+ *                            ^^^^  ^^^^                      ^^^^^^
+ *
+ * The model's own messages are no part of it, because writers save their progress in them.
+ */
+import { equalBytes, textOf } from '../../base/codec.ts';
+import { parseOr } from '../../base/json.ts';
+import { seqsOf } from '../../base/seq-ranges.ts';
+import type { Command } from '../records/commands.ts';
+import { listDrafts, readDraft, type Asked } from '../records/draft-rows.ts';
+import { decodeMessageRow, messageOf, RoleKind, type MessageRow } from '../records/message.ts';
+import type { Outcome } from '../records/outcome.ts';
+import { Removals } from '../records/past-messages.ts';
+import type { Rows } from '../records/tables.ts';
+import { isOfModel, isQuestion } from '../window/floor.ts';
+import { draftWrite } from './drafts.ts';
+import type { Transaction } from './transaction.ts';
+
+/** Newest messages that are searched for a question. A change before them ends no draft. */
+const SEARCHED_MAX = 4096;
+
+/** Reads no row, because every append passes here. */
+export function mayWithdraw(command: Command, { events }: Outcome): boolean {
+  // A patch changes only metadata, and a turn leaves no draft open but its own.
+  if (command.type === 'patch_message' || command.type === 'call_begin') return false;
+  return events.some(
+    ({ type }) => type === 'message_replaced' || type === 'message_removed' || type === 'rewound',
+  );
+}
+
+export function withWithdrawals(tx: Transaction, outcome: Outcome): Outcome {
+  const { context } = tx;
+  tx.add(outcome);
+  const ownCount = tx.writeCount;
+  for (const id of listDrafts(tx.rows, context).open) {
+    const draft = readDraft(tx.rows, context, id);
+    if (draft?.asked === undefined) continue;
+    const question = questionOf(tx, draft.asked, { isCall: draft.call !== undefined });
+    const asked = askedAfter(tx, draft.asked, question);
+    if (asked === null) {
+      tx.run({ type: 'draft_stop', context, draft: id });
+      tx.run({ type: 'draft_end', context, draft: id, reason: 'deleted' });
+    } else if (asked !== draft.asked) {
+      tx.add({ writes: [draftWrite(context, id, { ...draft, asked })] });
+    }
+  }
+  return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);
+}
+
+/** The seqs of the question, newest first. */
+function questionOf(tx: Transaction, asked: Asked, { isCall }: { isCall: boolean }): number[] {
+  const { stored, context } = tx;
+  const removals = new Removals(stored, context);
+  const log = seqsOf(removals.lastCurrent(asked.lastSeq + 1, SEARCHED_MAX, asked.version));
+  const question: number[] = [];
+  let hasUser = false;
+  let isAnswered = false;
+  for (const seq of log.toReversed()) {
+    const row = rowOf(stored, context, seq);
+    if (row === null || isOfModel(row)) {
+      if (hasUser) break;
+      isAnswered = true;
+      // A call continues a prefill. A message that only the archive has may be the user's.
+      if (seq === log.at(-1) && (isCall || row === null)) question.push(seq);
+    } else if (row.beginsTurn || (!isAnswered && row.roleKind !== RoleKind.system)) {
+      question.push(seq);
+      hasUser ||= isQuestion(row);
+    }
+  }
+  return question.filter((seq) => removals.versionOf(seq) === 0);
+}
+
+/** The place of the question after the command. Null if it is withdrawn. */
+function askedAfter(tx: Transaction, asked: Asked, question: readonly number[]): Asked | null {
+  const { rows, context, header } = tx.target();
+  const removals = new Removals(rows, context);
+  const removed: MessageRow[] = [];
+  for (const seq of question) {
+    const before = rowOf(tx.stored, context, seq);
+    if (removals.versionOf(seq) > 0) {
+      if (before === null) return null;
+      removed.push(before);
+    } else if (before !== null && !readsSame(before, rowOf(rows, context, seq))) {
+      return null;
+    }
+  }
+  if (removed.length === 0) return asked;
+  const lastSeq = movedTo(tx, removed);
+  return lastSeq === null ? null : { version: header.version, lastSeq };
+}
+
+/**
+ * A client inserts a message by a rewind that appends the later ones again, under their ids.
+ * Returns the new seq of the first of `newestFirst`, or null unless all of them have returned.
+ */
+function movedTo(tx: Transaction, newestFirst: readonly MessageRow[]): number | null {
+  // Equal words alone may be another question, such as a second "yes".
+  if (newestFirst.every((row) => idOf(row) === '')) return null;
+  const { rows, context, header } = tx.target();
+  const lastBefore = tx.stored.header(context)?.lastSeq ?? 0;
+  const found: number[] = [];
+  for (let seq = header.lastSeq; seq > lastBefore; seq--) {
+    const sought = newestFirst[found.length];
+    const row = rowOf(rows, context, seq);
+    if (sought && row && idOf(row) === idOf(sought) && readsSame(sought, row)) found.push(seq);
+  }
+  return found.length === newestFirst.length ? Math.max(...found) : null;
+}
+
+/** Whether a model reads the same. A client that writes a message back may respell its JSON. */
+function readsSame(before: MessageRow, after: MessageRow | null): boolean {
+  if (after === null) return false;
+  const was = messageOf(before);
+  const now = messageOf(after);
+  if (!equalBytes(was.roleText, now.roleText)) return false;
+  if (equalBytes(was.partsText, now.partsText)) return true;
+  return respelt(was.partsText) === respelt(now.partsText);
+}
+
+function respelt(json: Uint8Array): string {
+  const text = textOf(json);
+  return JSON.stringify(parseOr(text, text));
+}
+
+function idOf(row: MessageRow): string {
+  return textOf(messageOf(row).idText);
+}
+
+function rowOf(rows: Rows, context: string, seq: number): MessageRow | null {
+  return decodeMessageRow(rows.get('message', context, seq));
+}
