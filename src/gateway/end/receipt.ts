@@ -64,6 +64,8 @@ export interface Receipt {
   /** The number of messages in the answer. */
   readonly count: number;
   readonly isComplete: boolean;
+  /** It is incomplete although nobody stopped it, so its program got an error. */
+  readonly brokeOff?: true | undefined;
   readonly head: JsonObject;
   /** Repeated members by name. `withReceipt` takes here the places of those already stored. */
   readonly echo?: RepeatedFields | undefined;

@@ -44,7 +44,7 @@ function store(
 ): Promise<void> {
   const isComplete = status === 'completed';
   const { marks = [], chain, asked } = (answer && turn.fingerprintsOf?.(answer)) ?? {};
-  const receipt = { ...turn.receipt, ...facts, isComplete };
+  const receipt = { ...turn.receipt, ...facts, isComplete, brokeOff: brokeOff(status) };
   const choices = answer?.choices && { ...recordOfChoices(answer.choices), ...asked };
   const log = answer && isComplete ? turn.logDigestOf?.(answer, turn) : undefined;
   const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain, choices, log });
@@ -54,7 +54,7 @@ function store(
     // The question may be the cause, and would then spoil all later turns.
     return turn.open.endWith(record, { takeBack: status === 'stopped' ? null : turn.question });
   }
-  const isReplaceable = isRefusal(answer) || choices !== undefined;
+  const isReplaceable = !isComplete || isRefusal(answer) || choices !== undefined;
   return turn.open.endWith(report, {
     messages: isReplaceable ? markReplaceable(messages, turn.replacer) : messages,
     marks,
@@ -62,6 +62,10 @@ function store(
     plainer: () =>
       withReceipt(textOnly(answer), { ...receipt, held: undefined, isComplete: false }),
   });
+}
+
+function brokeOff(status: CallOutcome['status']): true | undefined {
+  return status === 'failed' || status === 'lost' ? true : undefined;
 }
 
 /** Fallback for an answer that exceeds the limits of messages: the beginning of its text. */

@@ -1,4 +1,4 @@
-/** Recognises a request that asks a refused question again, as with another model. */
+/** Recognises a question that is asked again after a failure: a refusal, or an answer that broke off. */
 import { fileDigest } from '../../ingest/index.ts';
 import { FILE } from '../../messages/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
@@ -7,13 +7,13 @@ import { isRefusal } from '../protocols/openai.ts';
 import { itemsOf, overlapBeforeAnswer, type Item, type Overlap } from './history.ts';
 import { mayRemove, type Replacer } from './replaceable.ts';
 
-/** The overlap by which the new answer replaces the refusal that ends `log`. Null for any other request. */
+/** The overlap by which the new answer replaces the failure that ends `log`. Null for any other request. */
 export function overlapOfRepeat(
   log: readonly ItemMessage[],
   messages: readonly ItemMessage[],
   replacer: Replacer,
 ): Overlap | null {
-  if (!endsRefusal(log, log.length - 1)) return null;
+  if (!endsFailure(log, log.length - 1)) return null;
   const stored = itemsWithFiles(log);
   const sent = itemsWithFiles(messages);
   const count = sent.findLastIndex(({ isAnswer }) => !isAnswer) + 1;
@@ -22,14 +22,15 @@ export function overlapOfRepeat(
 
   const keptCount = (stored[overlap.kept - 1]?.owner ?? -1) + 1;
   const removesAnswer = log.some(
-    (message, i) => i >= keptCount && receiptOf(message) && !endsRefusal(log, i),
+    (message, i) => i >= keptCount && receiptOf(message) && !endsFailure(log, i),
   );
   return removesAnswer || !mayRemove(log.slice(keptCount), replacer) ? null : overlap;
 }
 
-function endsRefusal(log: readonly ItemMessage[], index: number): boolean {
+function endsFailure(log: readonly ItemMessage[], index: number): boolean {
   const receipt = receiptOf(log[index]);
   if (receipt === undefined) return false;
+  if (receipt.brokeOff === true) return true;
   const messages = log.slice(Math.max(0, index + 1 - receipt.count), index + 1);
   return isRefusal({ messages, head: receipt.head });
 }

@@ -1,7 +1,7 @@
 /**
- * Lets a caller without the right `write` replace its own refusals, unchosen answers and prefills.
- * Each such message is marked with its caller. Marking another's message would take an edit, so a
- * forged mark exposes only the forger's own.
+ * Lets a caller without the right `write` replace its own refusals, prefills, and unchosen or
+ * incomplete answers. Each such message is marked with its caller. Marking another's message would
+ * take an edit, so a forged mark exposes only the forger's own.
  */
 import { hash } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';

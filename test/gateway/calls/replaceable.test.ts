@@ -1,7 +1,7 @@
 /** A caller without the right `write` replaces its own refusals and choices, and nothing else. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { encodeMessage, json, say, send, type Seen } from '../../support/model/index.ts';
+import { delta, encodeMessage, json, say, send, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { assistant } from '../apps/setup.ts';
 import { startGateway, textsOf, user } from './setup.ts';
@@ -27,6 +27,10 @@ const refuseAfter = (text: string) => (seen: Seen) =>
   send(seen, encodeMessage([{ type: 'text', text }], { id: text, stopReason: 'refusal' }));
 const filter = (seen: Seen) =>
   json(seen, { choices: [{ message: assistant('Well'), finish_reason: 'content_filter' }] });
+const breakOff = (seen: Seen) => {
+  delta(seen, assistant('Well'));
+  seen.out.end();
+};
 const filterAfterReasoning = (seen: Seen) =>
   json(seen, {
     output: [
@@ -69,8 +73,9 @@ for (const [name, way, question, refuse, stream] of [
   ['Responses', RESPONSES, user('Q2'), filterAfterReasoning, false],
   ['Messages', CLAUDE, user('Q2'), refuseAfter('Well'), false],
   ['a stream', CLAUDE, user('Q2'), refuseAfter('Well'), true],
+  ['a broken stream', CHAT, user('Q2'), breakOff, true],
 ] as const) {
-  test(`a repeat after a refusal has its question once: ${name}`, async () => {
+  test(`a repeat after a refusal or a failure has its question once: ${name}`, async () => {
     const history = [user('Q1'), assistant('A1')];
     const whole = { ...OWN, 'fastpaca-history': 'whole' };
     for (const [kind, before, headers] of [
@@ -89,6 +94,21 @@ for (const [name, way, question, refuse, stream] of [
     }
   });
 }
+
+test('a keyed retry replaces its broken answer', async () => {
+  const { ask, log } = chat('keyed', CHAT, { ...OWN, 'idempotency-key': 'k' });
+  await ask([user('Q')], breakOff, { stream: true });
+  await ask([user('Q')], saying('A'), { stream: true });
+  assert.equal((await log()).texts, 'Q,A');
+});
+
+test('a broken answer stays if the program goes on from it', async () => {
+  const { ask, log } = chat('continued', CHAT);
+  await ask([user('Q')], breakOff, { stream: true });
+  await ask([user('More')], breakOff, { stream: true });
+  await ask([user('More'), assistant('Well'), user('More')], saying('A'));
+  assert.equal((await log()).texts, 'Q,Well,More,Well,More,A');
+});
 
 test('a repeat after a previous response replaces its refusal', async () => {
   const { ask, log } = chat('previous', RESPONSES);
