@@ -1,6 +1,7 @@
 /** Whose a context is, and what the erasure of a person takes of it (docs/retention.md). */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { removalOf } from '../../src/contexts/records/commands.ts';
 import { seqsOf } from '../../src/base/seq-ranges.ts';
 import {
   decodeMessageRow,
@@ -220,6 +221,14 @@ test('an erasure in a room takes her messages, drafts and id, and leaves the res
   assert.equal(erasuresOf(store, 'c').at(-1)?.person, personHash('', 'ada'));
   assert.equal(store.head.updatedAt, updatedAt);
   assert.equal(store.say('cy').shares(), 'none part part');
+});
+
+test("a draft ends with its person's question, even if another has spoken before it opened", () => {
+  const store = room().say('bob', assistant()).say('ada').say('bob');
+  store.send('ada', openDraft('hers'));
+  store.send('bob', openDraft('his'));
+  store.run({ type: 'edit', context: 'c', ...removalOf(store.head.lastSeq - 1) });
+  assert.deepEqual(listDrafts(store, 'c'), { open: ['his'], ended: ['hers'] });
 });
 
 test('a deleted room loses her messages, and stays deleted', () => {

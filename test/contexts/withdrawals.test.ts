@@ -13,6 +13,7 @@ const QUESTION = withId('q', asks('Bergen?'));
 const EDITED = withId('q', asks('Kiel?'));
 const CHAT = [system(), asks('Hello'), assistant(), QUESTION];
 const LOOP = [QUESTION, assistant(call('1')), tool('1'), assistant(call('2')), tool('2')];
+const ROOM = ['ada', 'bob'].map((author) => ({ ...asks('Hello'), author }));
 const INSERTION = rewind(3, [assistant(), QUESTION]);
 
 type Cases = Record<string, [log: NewMessage[], ...changes: Command[]]>;
@@ -27,6 +28,7 @@ const WITHDRAWALS: Cases = {
   "another draft's upsert": [CHAT, open('b'), finishDraft('b', [EDITED], { upsert: true })],
   "an edit after another's append": [CHAT, append([asks('Hi')]), edit(4, EDITED)],
   'an edit of the first of two messages': [[...CHAT, asks('Today')], edit(4, EDITED)],
+  "the last speaker's edit": [ROOM, edit(2, EDITED)],
   'an edit before a note': [[...CHAT, system()], edit(4, EDITED)],
   "an edit of a tool loop's task": [LOOP, edit(1, EDITED)],
   'a rewind of an unanswered result': [LOOP, rewind(1)],
@@ -39,6 +41,7 @@ const HARMLESS: Cases = {
   'new metadata': [CHAT, edit(4, { ...QUESTION, metadataText: Buffer.from('{"a":1}') })],
   'a new count of tokens': [CHAT, edit(4, { ...QUESTION, tokens: 99, tokensGiven: true })],
   "another's message and its changes": [CHAT, append([asks('Hi')]), edit(5, asks('Ho')), rewind(4)],
+  "an earlier speaker's edit": [ROOM, edit(1, EDITED)],
   'a compaction': [CHAT, compact([asks('Summary')])],
   'a new system prompt': [[system(), QUESTION], edit(1, message('system', [text('Be brief')]))],
   'the removal of an earlier exchange': [CHAT, edit(3, null), edit(2, null)],

@@ -25,7 +25,7 @@ export const DRAFT_TTL_SECONDS_MAX = 86_400;
 const LF = 0x0a;
 
 export function openDraft(target: Target, command: CommandOf<'draft_open'>): Outcome {
-  const { rows, context, stampMs, format } = target;
+  const { rows, context, format } = target;
   const { draft: id, ttlSeconds, metadataText, openMax } = command;
   if (!isDraftId(id) || metadataText.length > DRAFT_METADATA_BYTES_MAX || ttlSeconds < 1 || ttlSeconds > DRAFT_TTL_SECONDS_MAX) return refuse('invalid_command');
   const drafts = listDrafts(rows, context);

@@ -8,7 +8,8 @@
  *   system  user  assistant  user  user  call  result  call  result  | opened |  user
  *                            ^^^^  ^^^^                      ^^^^^^
  *
- * The model's own messages are no part of it, because writers save their progress in them.
+ * The model's own messages are no part of it, because writers save their progress in them. Nor
+ * are the messages of a room's earlier speakers, unless the draft is theirs.
  */
 import { equalBytes, textOf } from '../../base/codec.ts';
 import { parseOr } from '../../base/json.ts';
@@ -18,6 +19,7 @@ import { listDrafts, readDraft, type Asked } from '../records/draft-rows.ts';
 import { decodeMessageRow, messageOf, RoleKind, type MessageRow } from '../records/message.ts';
 import type { Outcome } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
+import { readAuthor } from '../records/people/authors.ts';
 import type { Rows } from '../records/tables.ts';
 import { isOfModel, isQuestion } from '../window/floor.ts';
 import { draftWrite } from './drafts.ts';
@@ -42,7 +44,7 @@ export function withWithdrawals(tx: Transaction, outcome: Outcome): Outcome {
   for (const id of listDrafts(tx.rows, context).open) {
     const draft = readDraft(tx.rows, context, id);
     if (draft?.asked === undefined) continue;
-    const question = questionOf(tx, draft.asked, { isCall: draft.call !== undefined });
+    const question = questionOf(tx, { id, asked: draft.asked, isCall: draft.call !== undefined });
     const asked = askedAfter(tx, draft.asked, question);
     if (asked === null) {
       tx.run({ type: 'draft_stop', context, draft: id });
@@ -54,24 +56,35 @@ export function withWithdrawals(tx: Transaction, outcome: Outcome): Outcome {
   return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);
 }
 
+interface Answering {
+  readonly id: string;
+  readonly asked: Asked;
+  readonly isCall: boolean;
+}
+
 /** The seqs of the question, newest first. */
-function questionOf(tx: Transaction, asked: Asked, { isCall }: { isCall: boolean }): number[] {
+function questionOf(tx: Transaction, { id, asked, isCall }: Answering): number[] {
   const { stored, context } = tx;
   const removals = new Removals(stored, context);
   const log = seqsOf(removals.lastCurrent(asked.lastSeq + 1, SEARCHED_MAX, asked.version));
   const question: number[] = [];
-  let hasUser = false;
+  /** The author of the newest user message, once it is found. */
+  let asker: string | null = null;
   let isAnswered = false;
+  const isOfBystander = ({ author }: MessageRow): boolean => {
+    if (!asker || author === '' || author === asker) return false;
+    return readAuthor(stored, context, author)?.drafts.includes(id) !== true;
+  };
   for (const seq of log.toReversed()) {
     const row = rowOf(stored, context, seq);
     if (row === null || isOfModel(row)) {
-      if (hasUser) break;
+      if (asker !== null) break;
       isAnswered = true;
       // A call continues a prefill. A message that only the archive has may be the user's.
       if (seq === log.at(-1) && (isCall || row === null)) question.push(seq);
     } else if (row.beginsTurn || (!isAnswered && row.roleKind !== RoleKind.system)) {
-      question.push(seq);
-      hasUser ||= isQuestion(row);
+      if (!isOfBystander(row)) question.push(seq);
+      if (isQuestion(row)) asker ??= row.author;
     }
   }
   return question.filter((seq) => removals.versionOf(seq) === 0);

@@ -449,7 +449,7 @@ test('chunks that a draft refuses do not cost the answer', () => {
 test('every message of a question is taken back and none before it, also if one is gone', () => {
   for (const isFollowed of [false, true]) {
     const rows = created({}, [user()]);
-    rows.run(next(rows, 'a', { append: append([user(), user(), user()]) }));
+    rows.run(next(rows, 'a', { append: append([user(), assistant(), user()]) }));
     rows.run({ ...erase(3), erase: false } as Command);
     if (isFollowed) rows.run(append([user()]));
     assert.equal(code(rows, end('a', null, { takeBack: { fromSeq: 2, toSeq: 4 } })), 'ok');
