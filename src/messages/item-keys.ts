@@ -37,9 +37,17 @@ export function idKey(id: string): string {
 /** Of one of OpenAI's plain items. Stored marks and records depend on it, so it must not change. */
 export function itemKey({ role, content, output, call_id: id, name }: JsonObject): string {
   if (id !== undefined)
-    return stringFrom(id) + (output === undefined ? ` ${stringFrom(name)}` : `: ${textOf(output)}`);
+    return (
+      stringFrom(id) + (output === undefined ? ` ${stringFrom(name)}` : `: ${outputText(output)}`)
+    );
   const text = textOf(content);
   return text && `${stringFrom(role)}: ${text}`;
+}
+
+/** A list with unknown blocks is one JSON text. */
+function outputText(output: unknown): string {
+  const isList = typeof output === 'string' && output.startsWith('[{');
+  return textOf(isList ? output.replace(FILE_IN_JSON, FILE) : output);
 }
 
 /** The log has references in place of large files, so files are not compared. */

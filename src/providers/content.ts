@@ -212,7 +212,7 @@ function readMedia(kind: string, value: JsonObject): Medium | null {
       const audio = objectOf(value, 'input_audio') ?? value;
       const format = stringOf(audio, 'format');
       if (kind === 'audio' && audio['audio'] === undefined) return modelMedia(kind, value);
-      return media({ kind: 'audio', at: stringOf(audio, 'data') || stringOf(audio, 'audio'), mediaType: format === 'mp3' ? 'audio/mpeg' : format === '' ? '' : `audio/${format}` });
+      return media({ kind: 'audio', at: stringOf(audio, 'data') || stringOf(audio, 'audio') || stringOf(audio, 'audio_url'), fileIds: { openai: audio['file_id'] }, mediaType: format === 'mp3' ? 'audio/mpeg' : format === '' ? '' : `audio/${format}` });
     }
     // Parts of AI SDK tool outputs and of MCP results.
     case 'media':

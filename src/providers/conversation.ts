@@ -22,7 +22,7 @@ interface TextContent {
   readonly part: StoredPart | null;
   /** It stands for a file that is above the limits of a request. */
   readonly isChanged?: true;
-  /** It is the JSON of an unknown part that was spelt for this format, and goes as that part. */
+  /** It is the JSON of an unknown part of this format, and goes as that part. */
   readonly isPart?: true;
 }
 
@@ -270,6 +270,12 @@ export interface ProviderFormat {
   readonly itemsOf?: (parts: readonly MessagePart[], row: MessageRow) => readonly MessagePart[];
   /** Whether a part of an answer, other than a call or a result, has no translation and returns as it is. */
   readonly isVerbatim?: (part: MessagePart) => boolean;
+  /** Whether a block that no reader knows has this format's layout, wherever it stands (formats/own-blocks.ts). */
+  readonly isOwnBlock?: (block: JsonObject) => boolean;
+  /** Whether the parts of a message without a spelling have this format's layout. */
+  readonly isOwnMessage?: (parts: readonly StoredPart[]) => boolean;
+  /** The blocks of a result that no reader knows, if the result has this format's layout. */
+  readonly ownBlocksOf?: (result: StoredPart) => readonly JsonObject[];
   readonly needsId?: (part: MessagePart) => boolean;
   /** Whether the provider runs a call itself, and accepts `result` (if there is one yet) as part of its answer. */
   readonly serves?: (call: Answered<Call>, result: StoredPart | null) => boolean;
@@ -311,6 +317,10 @@ export function textContent(text: string): TextContent {
 /** A system note as text of the user. */
 export function noteText(text: string): TextContent {
   return textContent(`<system-reminder>\n${text}\n</system-reminder>`);
+}
+
+export function isOwnPart(item: Content): boolean {
+  return item.type === 'text' && item.isPart === true;
 }
 
 export function isSigned({ signature, redacted }: ReasoningContent): boolean {

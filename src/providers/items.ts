@@ -25,7 +25,7 @@ export interface ItemMessage {
 /** Parts of a message item that are shown as they were stored. */
 const MESSAGE_PART = /^(input_\w+|output_text|refusal)$/;
 /** Fields of such parts in the Agents SDK for JavaScript, which OpenAI refuses. */
-const AGENTS_FIELDS: readonly string[] = ['image', 'file', 'providerData', 'promptCacheBreakpoint'];
+export const AGENTS_FIELDS: readonly string[] = ['image', 'file', 'providerData', 'promptCacheBreakpoint'];
 /** Types of items other than messages: ResponseInputItem of the package openai 7.79. */
 const ITEM = /^((function|custom_tool|computer|web_search|file_search|code_interpreter|image_generation|local_shell|shell|apply_patch|tool_search|clock|video_metadata|video_read)_(call|output|call_output)|mcp_(call|list_tools|approval_request|approval_response)|program(_output)?|compaction(_trigger)?|item_reference|additional_tools|configuration_update|reasoning_deadline|current_time_reminder)$/;
 
@@ -190,9 +190,16 @@ function outputParts({ output }: OutputItem): JsonObject[] {
   return typeof output === 'string' ? [{ type: 'input_text', text: output }] : output;
 }
 
+/** A recording in the layout of the Responses API. Chat Completions has another under the same type. */
+export function isInputAudio({ kind, value }: StoredPart): boolean {
+  return kind === 'input_audio' && ('audio_url' in value || 'file_id' in value);
+}
+
 export function messagePart(content: Content, role: string): JsonObject {
   if (content.type === 'text') return textPart(content.text, role);
   const { kind, data, url, mediaType, name, detail, fileIds: { openai: fileId = '' } } = content;
+  // Stored keys of items (src/messages/item-keys.ts) have the JSON of such a recording.
+  if (isInputAudio(content.part)) return textPart(content.part.text, role);
   // OpenAI takes no files in answers, and none that are stored elsewhere.
   if (role === 'assistant' || kind === 'audio' || (fileId === '' && data === '' && url === '')) return textPart(mediaNote(content), role);
   const address = data === '' ? url : `data:${mediaType};base64,${data}`;

@@ -28,6 +28,7 @@ import { membersOf } from '../base/json.ts';
 import { asTyped } from '../messages/native-parts.ts';
 import { readContent } from './content.ts';
 import type { ProviderFormat } from './conversation.ts';
+import { ownPartsOf } from './formats/own-blocks.ts';
 import { FILE, headAndTail, type Allowance } from './head-and-tail.ts';
 import { isItem } from './items.ts';
 import { elementTexts, isObject, memberText, quote, stringOf, withMembers } from './json.ts';
@@ -212,6 +213,7 @@ function listOutput({ blocks, wrap }: BlockList, files: ReadonlySet<Block>, text
 /** Notes in place of the files that `format` would send as text. They were counted as files. */
 function fileNotes(row: MessageRow, format: ProviderFormat): Splice[] {
   if (row.partsEnd - row.partsStart < FILE_CHARS_MIN) return [];
+  const isOwn = ownPartsOf(row, format);
   return rowParts(row).flatMap((info, index) => {
     if (info.end - info.start < FILE_CHARS_MIN || info.kind === 'text') return [];
     if (info.role !== PartRole.none && !hasTextResult(info)) return [];
@@ -220,6 +222,7 @@ function fileNotes(row: MessageRow, format: ProviderFormat): Splice[] {
     if (replaceFiles(json, '').files === 0) return [];
     const part = partAt(row, info, index);
     if (!isSentAsText(part, format)) return [];
+    if (part.role === PartRole.none ? isOwn(part) : format.ownBlocksOf?.(part).length) return [];
     const hasMedia =
       part.role !== PartRole.none &&
       contentOf(readOutput(part)).some(({ type }) => type === 'media');

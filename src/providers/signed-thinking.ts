@@ -31,6 +31,7 @@ type Thought = Answered<ReasoningContent>;
 interface Author {
   readonly speaker: Speaker;
   readonly isOfClaude: boolean;
+  readonly isOwn: (part: MessagePart) => boolean;
   readonly hasSteps: boolean;
   readonly steps: ReadonlyMap<number, UiStep>;
 }
@@ -150,7 +151,7 @@ export class SignedThinking {
     return first;
   }
 
-  #isSentAsStored(part: MessagePart, { speaker, isOfClaude, steps }: Author): boolean {
+  #isSentAsStored(part: MessagePart, { speaker, isOfClaude, isOwn, steps }: Author): boolean {
     if (part.role === PartRole.call) return true;
     const isKept = steps.has(part.index);
     if (part.role !== PartRole.none) return isResultAsStored(part, isKept);
@@ -174,7 +175,8 @@ export class SignedThinking {
           item.options.includes('"citations"') ||
           'citations' in part.value)
       );
-    // Unknown blocks become text.
+    if (isOwn(part)) return true;
+    // Other unknown blocks become text.
     return (
       item?.type !== 'text' ||
       speaker !== 'assistant' ||

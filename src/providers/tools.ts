@@ -7,7 +7,7 @@ import { INPUT_FIELDS, isUiTool, NESTING, OUTPUT_FIELDS, toolNameOf } from '../m
 import { isBlank, mediaNote, movedNote, textContent } from './conversation.ts';
 import type { Call, Content, Decision, MediaContent, Output } from './conversation.ts';
 import { fileText, optionsOf, readContent } from './content.ts';
-import { isObject, memberText, objectOf, objectText, partOf, quote, stringOf } from './json.ts';
+import { elementTexts, isObject, memberText, objectOf, objectText, partOf, quote, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 
 const NAMELESS = 'unknown_tool';
@@ -51,12 +51,14 @@ function inputOf(fields: JsonObject, text: string): string {
 
 const failure = (text: string): Output => ({ form: 'text', text, failed: true });
 
-/** Output of a result part, or of a UI part that has both call and result. */
-export function readOutput(stored: StoredPart): Output {
+/** Output of a result part, or of a UI part that has both call and result. `own`: its blocks that return unchanged. */
+export function readOutput(stored: StoredPart, own: readonly JsonObject[] = []): Output {
   const part = unwrapped(stored);
   const { kind, value } = part;
   if (value['state'] === 'output-denied') return { form: 'denied', reason: stringOf(objectOf(value, 'approval') ?? {}, 'reason') };
   const failed = value['is_error'] === true || value['isError'] === true || value['status'] === 'error' || (value['status'] === 'failed' && 'tool_use_id' in value);
+  const content = own.length === 0 ? null : withOwnBlocks(part, new Set(own));
+  if (content !== null) return { form: 'content', content, failed };
   switch (kind) {
     case 'tool-error':
       return fieldOutput(part, 'error', true) ?? failure('');
@@ -68,6 +70,22 @@ export function readOutput(stored: StoredPart): Output {
       return searchOutput(part) ?? rest(part, failed);
   }
   return isUiTool(kind) ? uiOutput(part) : rest(part, failed);
+}
+
+/** Content of the output that lists these blocks. Null for Gemini and Bedrock, which return the whole stored result. */
+function withOwnBlocks({ value, text }: Omit<StoredPart, 'kind'>, own: ReadonlySet<unknown>): Content[] | null {
+  for (const field of OUTPUT_FIELDS) {
+    const list = value[field];
+    if (isObject(list) && list['type'] === 'content') return withOwnBlocks({ value: list, text: memberText(text, field) ?? '{}' }, own);
+    if (!Array.isArray(list) || !list.some((block) => own.has(block))) continue;
+    // The stored text keeps the digits of numbers.
+    return elementTexts(memberText(text, field) ?? '[]').flatMap((json, i): Content[] => {
+      const part = { ...partOf(list[i]), text: json };
+      if (own.has(part.value)) return [{ ...textContent(json), part, isPart: true }];
+      return readContent(part).filter((item) => item.type !== 'reasoning');
+    });
+  }
+  return null;
 }
 
 function uiOutput(part: StoredPart): Output {

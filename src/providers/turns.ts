@@ -19,6 +19,7 @@ import { isBlank, isClientCall, isSigned, noteText, textContent } from './conver
 import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../messages/dialects.ts';
+import { ownPartsOf } from './formats/own-blocks.ts';
 import { CallIds } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
@@ -47,6 +48,8 @@ interface Message {
   readonly isOfClaude: boolean;
   readonly isLegacy: boolean;
   readonly isSpelt: boolean;
+  /** Whether a part that no reader knows came in the window's format. */
+  readonly isOwn: (part: StoredPart) => boolean;
   /** A directive in a format without system messages. It keeps its place, even beside the system prompt. */
   readonly isDirective: boolean;
   readonly read: WindowRead | undefined;
@@ -136,6 +139,7 @@ export class TurnBuilder {
       isOfClaude: speaker === 'assistant' && isAnswerOfClaude(parts),
       isLegacy,
       isSpelt: element.spelt != null,
+      isOwn: ownPartsOf(row, this.format),
       isDirective: speaker === 'system' && !this.format.hasSystemMessages && element.spelt != null && isDirective({ role: speaker, parts: parts.map(({ value }) => value), spelt: element.spelt }),
       read,
       hasSteps,
@@ -248,7 +252,9 @@ export class TurnBuilder {
     const isAnswer = message.speaker === 'assistant' || part.isItem === true;
     // The id of an mcp_call names an approval, and its result is in the part itself.
     const isUnpaired = role === PartRole.none || isApproval(kind) || kind === 'mcp_call' || (this.dialect.keepsSpelling === true && isServedWithoutId(part));
-    if (isAnswer && isUnpaired && this.format.isVerbatim?.(part) === true && !(kind === 'mcp_call' && origin.isDetached)) {
+    // Where an answer consists of items, its blocks return within their message item.
+    const isOwnBlock = isAnswer && role === PartRole.none && this.format.itemsOf === undefined && message.isOwn(part);
+    if (isOwnBlock || (isAnswer && isUnpaired && this.format.isVerbatim?.(part) === true && !(kind === 'mcp_call' && origin.isDetached))) {
       this.push(message, { type: 'verbatim', part, origin });
     } else if (kind === 'mcp_call') {
       this.addCall(message, { ...part, role: PartRole.both, callId: stringOf(part.value, 'id') }, origin);
@@ -287,7 +293,7 @@ export class TurnBuilder {
       if (item.type === 'reasoning') this.push(message, Object.assign(item, { origin }, this.judged(item)));
       else if (speaker === 'assistant') this.push(message, Object.assign(item, { origin }));
       else if (speaker === 'tool' && item.type === 'text') this.userTurn().content.push(textContent(`[tool message without its call] ${item.text}`));
-      else if (speaker !== 'system' || item.type === 'media') this.addUserContent(message, message.isSpelt && item.type === 'text' && item.text === part.text ? { ...item, isPart: true } : item);
+      else if (speaker !== 'system' || item.type === 'media') this.addUserContent(message, item.type === 'text' && item.text === part.text && (message.isSpelt || message.isOwn(part)) ? { ...item, isPart: true } : item);
       else this.addSystemText(message, item.text);
     }
   }
@@ -326,7 +332,7 @@ export class TurnBuilder {
   }
 
   private addOutput(message: Message, { outputs, turn }: Call, result: StoredPart): void {
-    const output = readOutput(result);
+    const output = readOutput(result, this.format.ownBlocksOf?.(result));
     outputs.push(output);
     this.touched.add(turn);
     if (output.form === 'content') for (const index of output.content.keys()) this.followFile(message, { items: output.content, index, turn: turn.number });

@@ -180,7 +180,7 @@ describe('Anthropic', () => {
   });
 
   it('keeps an image beside blocks that must become text', () => {
-    for (const block of [found, { type: 'unheard_of' }]) {
+    for (const block of [found, { type: 'resource_link' }]) {
       assert.deepEqual(
         contents('anthropic', user(), assistant(use('t1')), user(result('t1', [block, image])))[2],
         [result('t1', [text(JSON.stringify(block)), image])],

@@ -25,6 +25,7 @@ const MEDIA = new Map<unknown, Medium>([
   ['audio_url', 'audio'],
   ['input_audio', 'audio'],
   ['video_url', 'video'],
+  ['input_video_reference', 'video'],
   ['document', 'document'],
   ['file', 'document'],
   ['input_file', 'document'],
@@ -33,7 +34,7 @@ const MEDIA = new Map<unknown, Medium>([
 /** Members with a text or a list of blocks. */
 const HOLDERS = ['content', 'output', 'reasoning_content'];
 /** Members of a file's block that have its address, its id or its data, or an object with them. */
-const SOURCES = /^(?:source|file|input_audio|(?:\w+_)?(?:url|data)|file_id)$/;
+const SOURCES = /^(?:source|file|input_audio|(?:\w+_)?(?:url|data)|file_id|video_id)$/;
 
 export interface Content {
   readonly kind: Medium | 'text' | 'reasoning' | 'brokenCall';
@@ -147,7 +148,9 @@ function blockWithNotes(block: unknown, drops: Drops): unknown {
   const medium = MEDIA.get(type);
   if (medium !== undefined) {
     if (!drops(medium, sourceOf(block) ?? plainJson(block['source']))) return block;
-    const textType = type === 'input_image' || type === 'input_file' ? 'input_text' : 'text';
+    // Chat Completions has `input_audio` too, with a member of that name.
+    const isOfResponses = stringFrom(type).startsWith('input_') && !('input_audio' in block);
+    const textType = isOfResponses ? 'input_text' : 'text';
     return { type: textType, text: NOTE, [MARK]: block[MARK] };
   }
   if (type === 'tool_result') return holderWithNotes(block, drops);

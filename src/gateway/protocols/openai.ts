@@ -12,7 +12,7 @@ import { leastTokensIn } from '../../models/index.ts';
 import type { Answer, Protocol } from './protocol.ts';
 
 /** A quotation mark within a string has a backslash, so only a member matches. */
-const UNCOUNTED = /"(?:file_url|file_id|file_data|video_url|input_audio)":/;
+const UNCOUNTED = /"(?:file_url|file_id|file_data|video_url|video_id|audio_url|input_audio)":/;
 const OVERFLOW = /^(?:model_context_window_exceeded|context_length_exceeded|model_length)$/;
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 

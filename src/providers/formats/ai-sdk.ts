@@ -4,11 +4,12 @@ import { OPENING, mediaNote } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from '../conversation.ts';
 import { ANTHROPIC_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { quote, stringOf, withMembers } from '../json.ts';
+import { objectOf, quote, stringOf, withMembers } from '../json.ts';
 import type { StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 import { outcomeOf } from '../tools.ts';
 import { uiMessages } from '../ui-steps.ts';
+import { hasNewType, newBlocksIn } from './own-blocks.ts';
 
 /** The system prompt goes to `system`. */
 export const aiSdk: ProviderFormat = {
@@ -34,6 +35,10 @@ export const aiSdk: ProviderFormat = {
   acceptsPlain: () => true,
   thinkingLayout: 'parts',
   isVerbatim: (part) => (part.kind === 'custom' && isOpaque(part)) || (part.kind === 'reasoning-file' && dataOf(part) !== '' && stringOf(part.value, 'mediaType') !== ''),
+  ownBlocksOf: ({ kind, value }) => {
+    const output = kind === 'tool-result' || value['isModelOutput'] === true ? objectOf(value, 'output') : null;
+    return output?.['type'] === 'content' ? newBlocksIn(output['value'], (block) => block['type'] === 'custom' || hasNewType(block)) : [];
+  },
   // Only while Claude's turn is paused. @ai-sdk/openai would turn a result into a reference to an item that OpenAI does not have.
   serves: ({ id, part }, result) => result === null && part.value['providerExecuted'] === true && id.startsWith('srvtoolu_'),
 };
@@ -193,7 +198,7 @@ function contentOutput({ content, failed }: Extract<Output, { readonly form: 'co
 }
 
 function outputPart(item: Content): string {
-  if (item.type === 'text') return textPart(item.text, item.options);
+  if (item.type === 'text') return item.isPart === true ? item.text : textPart(item.text, item.options);
   const { kind, data, url, fileIds, mediaType, name, part } = item;
   const sort = kind === 'image' ? 'image' : 'file';
   const given = options(item.options);

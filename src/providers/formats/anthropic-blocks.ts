@@ -2,7 +2,7 @@
 import { numberFrom } from '../../base/json.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { IMAGES, fileText } from '../content.ts';
-import { isBlank, mediaNote } from '../conversation.ts';
+import { isBlank, isOwnPart, mediaNote } from '../conversation.ts';
 import type { Call, Content, MediaContent, Sent } from '../conversation.ts';
 import {
   memberText,
@@ -63,7 +63,10 @@ export function resultBlock(call: Call, sent: Sent): string {
     return part.kind === 'search_result' ? contentBlock(item, sent) : asStored(part);
   });
   // An error's content must be text alone.
-  const error = failed && content.every((item) => item.type === 'text') ? ',"is_error":true' : '';
+  const error =
+    failed && content.every((item) => item.type === 'text' && !isOwnPart(item))
+      ? ',"is_error":true'
+      : '';
   const isText =
     content.length === 1 &&
     first?.type === 'text' &&
@@ -81,8 +84,8 @@ export function contentBlock(item: Content, sent: Sent): string {
       sent,
     });
   const block = item.type === 'media' ? mediaBlock(item) : null;
-  if (part !== null && hasSettings(part) && (block !== null || hasTextSource(part.value))) {
-    if (part.kind === 'image') return asStored(part);
+  if (part !== null && isAsStored(item, part, block !== null)) {
+    if (part.kind !== 'document') return asStored(part);
     return citable(
       asStored(part, { citations: null, title: titleOf(stringOf(part.value, 'title')) }),
       'document',
@@ -94,6 +97,18 @@ export function contentBlock(item: Content, sent: Sent): string {
   return item.kind === 'image'
     ? block
     : citable(block, 'document', { value: { title: item.name }, sent });
+}
+
+function isAsStored(item: Content, part: StoredPart, hasBlock: boolean): boolean {
+  if (isOwnPart(item)) return true;
+  return hasSettings(part) && (hasBlock || hasTextSource(part.value));
+}
+
+/** An image or a document whose source no other layout has, such as a list of blocks. */
+export function hasOtherSource(block: JsonObject): boolean {
+  if (block['type'] !== 'document' && block['type'] !== 'image') return false;
+  const type = stringOf(objectOf(block, 'source') ?? {}, 'type');
+  return !['', 'base64', 'text', 'url', 'file'].includes(type);
 }
 
 /** Settings of a document or an image that no other layout has. */

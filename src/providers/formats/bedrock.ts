@@ -3,7 +3,12 @@
  * in its JSON. Shapes are those of botocore; other rules are errors that users report.
  */
 import { stringFrom } from '../../base/json.ts';
-import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../messages/native-parts.ts';
+import {
+  CONTENT_MEMBERS,
+  DOCUMENT_TYPES,
+  isBedrockBlock,
+  asTyped,
+} from '../../messages/native-parts.ts';
 import { IMAGES, fileText } from '../content.ts';
 import { isBlank, mediaNote, withoutTrailingSpace } from '../conversation.ts';
 import type {
@@ -52,6 +57,10 @@ export const bedrock: ProviderFormat = {
     ('isOfBedrock' in media.part.value || (ownBlock(media) ?? fileBlock(media)) !== null),
   acceptsReasoning: (item) => ownBlock(item) !== null,
   thinkingLayout: 'converse',
+  ownBlocksOf: (result) =>
+    objectsOf(objectOf((result.native ?? result).value, 'toolResult') ?? {}, 'content').filter(
+      isNewBlock,
+    ),
   serves: ({ part }, result) =>
     objectOf(part.value, 'toolUse')?.['type'] === 'server_tool_use' &&
     (result === null || result.kind === 'toolResult'),
@@ -178,7 +187,8 @@ function ownResult(call: Call): { readonly blocks: string[]; readonly isSuccess:
   if (!Array.isArray(content) || content.length === 0 || !content.every(isResultBlock)) return null;
   const outcome = outcomeOf(call);
   // A dialect may have taken the files out.
-  if (outcome.form === 'text' && content.some((block) => !('text' in block))) return null;
+  if (outcome.form === 'text' && content.some((block) => !('text' in block || isNewBlock(block))))
+    return null;
   if (contentOf(outcome).some(({ isChanged }) => isChanged)) return null;
   const list = memberText(memberText(text, 'toolResult') ?? '{}', 'content') ?? '[]';
   return {
@@ -191,8 +201,16 @@ function ownResult(call: Call): { readonly blocks: string[]; readonly isSuccess:
 function isResultBlock(block: unknown): block is JsonObject {
   if (!isObject(block) || Object.keys(block).length !== 1) return false;
   if ('text' in block) return !isBlank(stringOf(block, 'text'));
-  const isFile = ['image', 'document', 'video', 'searchResult'].some((name) => name in block);
-  return isFile ? asTyped(block) !== null : isObject(block['json']);
+  const isFile = ['image', 'document', 'video', 'audio', 'searchResult'].some(
+    (name) => name in block,
+  );
+  return isFile ? asTyped(block) !== null : isObject(block['json']) || isNewBlock(block);
+}
+
+function isNewBlock(block: JsonObject): boolean {
+  const [name = '', other] = Object.keys(block);
+  const isKnown = name === 'json' || CONTENT_MEMBERS.includes(name);
+  return other === undefined && !isKnown && isObject(block[name]);
 }
 
 /** The block for a medium; null where most models have none. Text files go as text: a request may have few documents. */

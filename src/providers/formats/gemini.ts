@@ -1,5 +1,5 @@
 /** Gemini's generateContent: `systemInstruction` and `contents`. Pages are at ai.google.dev. */
-import { GEMINI_MEMBERS, isBedrockBlock } from '../../messages/native-parts.ts';
+import { isBedrockBlock, unknownMember } from '../../messages/native-parts.ts';
 import { fileText, readContent } from '../content.ts';
 import { OPENING, isClientCall, mediaNote, returnedBy } from '../conversation.ts';
 import type {
@@ -21,6 +21,7 @@ import {
   isObject,
   memberText,
   objectOf,
+  objectsOf,
   quote,
   stringOf,
   withMembers,
@@ -48,6 +49,10 @@ export const gemini: ProviderFormat = {
   sendsFile: (media) => (ownPart(media) ?? filePart(media)) !== null,
   acceptsReasoning: ({ part }) =>
     (part.native ?? part).value['thought'] === true || thoughtSignatureOf(part) !== '',
+  ownBlocksOf: (result) => {
+    const response = objectOf((result.native ?? result).value, 'functionResponse') ?? {};
+    return objectsOf(response, 'parts').filter((part) => unknownMember(part) !== undefined);
+  },
   // A stream may end with a signature on an empty text.
   isVerbatim: (part) =>
     part.native !== undefined &&
@@ -119,8 +124,8 @@ function ownPart(item: Content | ReasoningContent): string | null {
 
 /** Without nulls, for some of which @google/genai throws. */
 function asStored({ text }: Pick<StoredPart, 'text'>): string {
-  return withMembers(text, (name, value) => {
-    if (!GEMINI_MEMBERS.has(name) || value === 'null') return null;
+  return withMembers(text, (_name, value) => {
+    if (value === 'null') return null;
     return value.startsWith('{')
       ? withMembers(value, (_, inner) => (inner === 'null' ? null : inner))
       : value;

@@ -7,15 +7,13 @@
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { type MessageRow } from '../../contexts/index.ts';
 import { agentsFields, fromAgentsItem } from '../agents-items.ts';
-import { IMAGES, fileText, isOpaque } from '../content.ts';
+import { isOpaque } from '../content.ts';
 import { isBlank, isClientCall, mediaNote } from '../conversation.ts';
 import type {
   Answered,
   AssistantItem,
   AssistantTurn,
   Call,
-  Content,
-  MediaContent,
   ProviderFormat,
   ReasoningContent,
   Sent,
@@ -23,7 +21,7 @@ import type {
 } from '../conversation.ts';
 import { OPENAI_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { LAYOUT, isItem, itemPrefix, messagePart } from '../items.ts';
+import { LAYOUT, isItem, itemPrefix } from '../items.ts';
 import {
   asObject,
   isObject,
@@ -40,6 +38,8 @@ import { responsesSpeller } from '../spelling/responses-speller.ts';
 import { metadataOf, speakerOf } from '../stored-parts.ts';
 import type { MessagePart } from '../stored-parts.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
+import { hasNewType, newBlocksIn } from './own-blocks.ts';
+import { inputContent, isInputBlock, isReadable } from './responses-blocks.ts';
 
 /** FunctionCallOutputItemParam in github.com/openai/openai-openapi. */
 const NAME_UNITS_MAX = 128;
@@ -85,6 +85,10 @@ export const openaiResponses: ProviderFormat = {
   acceptsPlain: () => true,
   itemsOf,
   isVerbatim,
+  isOwnBlock: (block) => isInputBlock(block) && hasNewType(block),
+  isOwnMessage: (parts) => parts.every(({ kind }) => kind === 'message'),
+  ownBlocksOf: ({ kind, value }) =>
+    /^(?:function|custom_tool)_call_output$/.test(kind) ? newBlocksIn(value['output']) : [],
   needsId: ({ kind }) => NEEDS_ID.test(kind),
   serves: ({ part, origin }, result) =>
     part.kind === 'program' &&
@@ -107,7 +111,7 @@ function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly Messa
   if (
     first !== undefined &&
     speakerOf(row) === 'assistant' &&
-    isOutput(content) &&
+    isOutput(content, isObject(head)) &&
     parts.every(({ callId }) => callId === '')
   ) {
     return [
@@ -124,7 +128,7 @@ function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly Messa
 
 function isVerbatim(part: MessagePart): boolean {
   const { kind, value } = part;
-  if (kind === 'message') return value['role'] === 'assistant' && isOutput(value['content']);
+  if (kind === 'message') return value['role'] === 'assistant' && isOutput(value['content'], true);
   // Calls and outputs come here only without their call id.
   if (
     part.isItem !== true ||
@@ -140,15 +144,18 @@ function isVerbatim(part: MessagePart): boolean {
     : true;
 }
 
-function isOutput(content: unknown): boolean {
+/** `isOfItem`: it is known to be the content of a message item. */
+function isOutput(content: unknown, isOfItem: boolean): boolean {
   const isPart = (part: JsonObject): boolean =>
     part['type'] === 'refusal'
       ? typeof part['refusal'] === 'string'
       : part['type'] === 'output_text' && typeof part['text'] === 'string';
+  const isNew = (part: JsonObject): boolean =>
+    (isOfItem || stringOf(part, 'type').startsWith('output_')) && hasNewType(part);
   return (
     Array.isArray(content) &&
     content.length > 0 &&
-    content.every((part) => isObject(part) && isPart(part))
+    content.every((part) => isObject(part) && (isPart(part) || isNew(part)))
   );
 }
 
@@ -242,7 +249,7 @@ class AnswerWriter {
     const stored = storedOutputOf(call);
     const isAsStored =
       isComplete(call, { name, hasOutput: stored !== null }) &&
-      isItem(part.value) &&
+      cameAsItem(part) &&
       'call_id' in part.value &&
       (hasId || !NEEDS_ID.test(part.kind));
     if (!isAsStored) {
@@ -254,10 +261,7 @@ class AnswerWriter {
     const text = this.#asStored(part, hasId, ids);
     if (!isClientCall(call)) {
       this.#sent.set(`program ${id}`);
-    } else if (
-      stored &&
-      (part.kind !== type || typeof stored.result.value['output'] === 'string')
-    ) {
+    } else if (stored) {
       const { result, members } = stored;
       this.#outputs.push(this.#asStored(result, this.#isFree(result), { ...ids, ...members }));
     } else if (part.value['async'] !== true || call.results.length > 0) {
@@ -334,32 +338,8 @@ function message(role: string, content: string): string {
   return `{"type":"message","role":"${role}","content":${content}}`;
 }
 
-/** One text goes as a string. */
-function inputContent(content: readonly Content[]): string {
-  const [only] = content;
-  return content.length === 1 && only?.type === 'text' && only.isPart !== true
-    ? quote(only.text)
-    : `[${content.map(inputPart).join(',')}]`;
-}
-
-function inputPart(item: Content): string {
-  const textPart = (text: string): string => `{"type":"input_text","text":${quote(text)}}`;
-  if (item.type === 'text') return item.isPart === true ? item.text : textPart(item.text);
-  const { data, name } = item;
-  if (!isReadable(item)) return textPart(fileText(item) ?? mediaNote(item));
-  return JSON.stringify(
-    messagePart(
-      { ...item, name: data === '' ? '' : name.toWellFormed() || 'document.pdf' },
-      'user',
-    ),
-  );
-}
-
-/** Uploads and addresses of unknown type are left to the API. */
-function isReadable({ kind, data, url, mediaType, name, part }: MediaContent): boolean {
-  if (data === '' && (url === '' || mediaType === '')) return true;
-  if (kind === 'image') return IMAGES.has(mediaType);
-  return mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
+function cameAsItem(part: StoredPart & Pick<MessagePart, 'isItem'>): boolean {
+  return part.isItem === true || isItem(part.value);
 }
 
 function callTypeOf({ freeform }: Call): string {
@@ -375,7 +355,12 @@ function storedOutputOf(call: Answered<Call>) {
   const changed = screenshot?.isChanged === true ? screenshot.part : undefined;
   if (changed === null || result === undefined || other !== undefined) return null;
   const isOfCall = result.kind.replace(/(_call)?_output$/, '') === kind.replace(/_call$/, '');
-  if (!isOfCall || !isItem(result.value)) return null;
+  if (!isOfCall || !cameAsItem(result)) return null;
+  const { output } = result.value;
+  if (kind === callTypeOf(call) && typeof output !== 'string') {
+    if (!Array.isArray(output)) return null;
+    return { result, members: { output: inputContent(contentOf(outcomeOf(call))) } };
+  }
   return { result, members: changed === undefined ? {} : { output: changed.text } };
 }
 

@@ -7,7 +7,7 @@ import type { Dialect } from '../../messages/dialects.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { OPENAI_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { isObject, memberText, quote, textBlock, withMembers } from '../json.ts';
+import { isObject, memberText, quote, stringOf, textBlock, withMembers } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 import { chatSpeller, unknownFields } from '../spelling/chat-speller.ts';
 import { contentOf, outcomeOf, resultText } from '../tools.ts';
@@ -38,6 +38,8 @@ export const openai: ProviderFormat = {
   acceptsReasoning: ({ part }) => hasChatFields(part),
   acceptsPlain: (item, dialect) => dialect.reasoning !== 'own' || keepsFields(item, dialect) || isThinkingChunk(item),
   thinkingLayout: 'chat',
+  // Compatible servers take these in the layout of `image_url`.
+  isOwnBlock: (block) => (block['type'] === 'video_url' || block['type'] === 'audio_url') && isObject(block[stringOf(block, 'type')]),
 };
 
 function messagesOf(turn: Turn, dialect: Dialect): string[] {
@@ -97,8 +99,10 @@ function assistantMessages(turn: AssistantTurn, dialect: Dialect): string[] {
     else if (item.type === 'reasoning') thoughts.push(item);
     else if (item.type === 'media') texts.push(mediaNote(item));
     else if (item.type === 'call') calls.push(item);
+    // The texts so far keep their place before it.
+    else chunks.push(...texts.splice(0).map(textBlock), asStored(item.part.text));
   }
-  if (texts.length === 0 && calls.length === 0) return [];
+  if (items.every(({ type }) => type === 'reasoning')) return [];
   // Templates fail on null.
   const said = chunks.length + texts.length > 0 ? textsOf(texts, chunks) : dialect.hasTemplate === true ? '""' : 'null';
   const content = `${said}${nameField(items)}${thoughts.length === 0 ? '' : reasoningMembers(thoughts, dialect)}${unknownFields(turn)}`;
@@ -129,8 +133,12 @@ function textsOf(texts: readonly string[], partsBefore: readonly string[] = []):
   return only === undefined ? `[${[...partsBefore, ...texts.map(textBlock)].join(',')}]` : quote(only);
 }
 
+function asStored(part: string): string {
+  return withMembers(part, (name, json) => (name === CHAT_FIELDS ? null : json));
+}
+
 function userPart(item: Content): string {
-  if (item.type === 'text') return item.isPart === true ? withMembers(item.text, (name, json) => (name === CHAT_FIELDS ? null : json)) : textBlock(item.text);
+  if (item.type === 'text') return item.isPart === true ? asStored(item.text) : textBlock(item.text);
   return userMedia(item) ?? textBlock(fileText(item) ?? mediaNote(item));
 }
 
