@@ -162,3 +162,20 @@ test("a report names the provider's tools, or counts those that are not of MCP o
     [{ hosted_tool_requests: 1 }, { called_tools: ['web_search_call', 'mcp_call'] }],
   );
 });
+
+test("Gemini's usage in LangChain is unfinished until its answer has a reason to end", () => {
+  const context = clientOf(() => undefined).context('c');
+  const cases = [
+    [{ model_provider: 'google-genai' }, true],
+    [{ model_provider: 'google-genaigoogle-genai' }, true],
+    [{ model_provider: 'google-genai', finishReason: 'STOP' }, false],
+    [{ model_provider: 'google-genai', finish_reason: 'stop' }, false],
+    [{ model_provider: 'openai' }, false],
+  ] as const;
+  for (const [response_metadata, expected] of cases) {
+    const answer = { usage_metadata: { input_tokens: 9, output_tokens: 1 }, response_metadata };
+    const [report] = new KnownAnswers().take(context, answer);
+    assert.ok(report?.usage);
+    assert.equal('unfinished' in report.usage, expected, JSON.stringify(response_metadata));
+  }
+});
