@@ -19,11 +19,19 @@ const RATES = [
   'cache_read_mtok',
   'cache_write_mtok',
   'cache_write_1h_mtok',
+  'input_audio_mtok',
+  'output_audio_mtok',
+  'cache_audio_read_mtok',
+  'input_image_mtok',
+  'output_image_mtok',
+  'web_searches_kcount',
+  'storage_searches_kcount',
+  'requests_kcount',
 ] as const;
 const RATE_MAX = 1_000_000;
 
 /** The names are those of genai-prices. */
-export type Rates = { readonly [Name in (typeof RATES)[number] | 'requests_kcount']?: Rate };
+export type Rates = { readonly [Name in (typeof RATES)[number]]?: Rate };
 
 export interface DatedRates {
   readonly sinceMs: number;
@@ -103,8 +111,9 @@ function parseRate(value: unknown, place: string): Rate {
 
 function dollars(value: unknown, place: string): number {
   if (typeof value === 'number' && value >= 0 && value <= RATE_MAX) return value;
+  const unit = place.includes('_kcount') ? 'a thousand uses' : 'a million tokens';
   throw new Error(
-    `${place} is ${JSON.stringify(value) ?? 'missing'}: it must be the dollars for a million tokens, a number from 0 to ${RATE_MAX}`,
+    `${place} is ${JSON.stringify(value) ?? 'missing'}: it must be the dollars for ${unit}, a number from 0 to ${RATE_MAX}`,
   );
 }
 

@@ -71,6 +71,13 @@ export class Gateway {
     return endpoint === undefined ? this.#upstreamFor(api).hasKey : endpoint.key !== null;
   }
 
+  /** The provider that the call's record will name. Throws ApiError not_found. */
+  async providerOf(call: Call): Promise<string> {
+    const { upstream } = await this.#partsOf(call);
+    const read = await upstream.reader;
+    return read({ id: 'unsent' }, true).details?.billing?.provider ?? '';
+  }
+
   /** Null for a path whose calls have no conversation. */
   protocolAt(path: string): Protocol | null {
     return PROTOCOLS.find((protocol) => protocol.path === path) ?? null;

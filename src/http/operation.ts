@@ -177,7 +177,7 @@ export interface RouteDeps {
   readonly listing: Pick<Listing, 'page'>;
   readonly changes: Pick<Changes, 'start' | 'page' | 'cursorOf'>;
   readonly streams?: Pick<StreamServer, 'max' | 'mount' | 'revoke' | 'openChanges'>;
-  readonly bill: Pick<Bill, 'page' | 'priced' | 'accounts'>;
+  readonly bill: Pick<Bill, 'page' | 'priced' | 'accounts' | 'isFree'>;
   readonly search: Pick<Search, 'page'>;
   readonly recall: Pick<Recall, 'recall' | 'read'>;
   readonly tenants: Pick<Tenants, 'count' | 'erase'>;

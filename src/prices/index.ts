@@ -4,7 +4,7 @@ export { asUnfinished, isFinal, isUnfinished, UNFINISHED } from './unfinished.ts
 export { readCharge } from './upstream-charge.ts';
 export { priceTableVersion } from './price-table-version.ts';
 export { loadPricePackage, type PricedCall, Prices } from './prices.ts';
-export { readReport, type ReportReader, reportReader, USAGE_BODY } from './report.ts';
+export { nameIn, readReport, type ReportReader, reportReader, USAGE_BODY } from './report.ts';
 export {
   ALL_TIME,
   isCut,

@@ -28,6 +28,8 @@ const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
 /** Servers that run on the user's own machines. The maker's price does not apply. */
 const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
 const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
+/** An operator's price has these rates, or defaults for them. */
+const DEFAULT_RATE = /^(?:input|output|cache_read|cache_write(?:_1h|_5m)?)_mtok$/;
 /** By extra, the table's models that charge it as ordinary tokens, and so list no rate for it. */
 const AT_TOKEN_RATE: Readonly<Record<string, RegExp>> = {
   input_audio_tokens: /^gemini-(?!2\.5-flash-preview)/,
@@ -52,8 +54,10 @@ interface PriceList {
 
 interface Tariff {
   readonly rates: Rates;
-  /** Whether the rates include the price of an extra. The operator's include all. */
+  /** Whether the rates include the price of an extra. */
   readonly covers: (extra: string) => boolean;
+  /** Units that the table charges separately, and for which the operator gives no rate. */
+  readonly unrated: readonly string[];
 }
 
 /** Texts are '' where the report does not say. */
@@ -108,6 +112,12 @@ export class Prices {
     return this.#costOf(model, call, count).nanos;
   }
 
+  /** Whether the model has a price at that time, and every rate of it is 0. */
+  isFree(model: string, provider: string, ms: number): boolean {
+    const tariff = this.#tariffOf({ model, provider, tier: '' }, ms);
+    return tariff !== null && areZero(tariff.rates);
+  }
+
   #costOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count: number) {
     const charged = chargeOf(usage);
     if (charged !== undefined) return { nanos: charged * count, isWhole: true };
@@ -119,13 +129,14 @@ export class Prices {
         isWhole = false;
         continue;
       }
-      const { rates, covers } = tariff;
+      const { rates, covers, unrated } = tariff;
       const units = unitsOf(usage, pass);
       const counts = withLifetime(units, ttlSeconds);
       const isRare = pass !== null && hasRareRate(rates, counts);
       const exact = isRare ? this.#packageMicros(rates, counts) : tokenMicros(rates, counts);
       micros += exact ?? tokenMicros(rates, counts);
       if (HAS_EXTRAS in units) isWhole &&= exact !== null && extrasIn(units).every(covers);
+      if (unrated.some((unit) => unit === 'requests' || units[unit])) isWhole = false;
     }
     return { nanos: Math.round(micros * 1000 * count), isWhole };
   }
@@ -137,17 +148,12 @@ export class Prices {
     if (list === undefined) this.#lists.keep(key, (list = this.#find(product)));
     const ratesIn = (periods: readonly Period[]) => periods.find(({ covers }) => covers(ms))?.rates;
     const [own, listed, ofTier] = [ratesIn(list.own), ratesIn(list.listed), ratesIn(list.ofTier)];
-    if (own !== undefined) return { rates: own, covers: () => true };
+    if (own !== undefined) return ownTariff(own, list.id, listed);
     if (listed === undefined) return null;
     const rates = ofTier === undefined ? listed : { ...listed, ...ofTier };
-    const { id } = list;
-    const covers = (extra: string): boolean => {
-      if (extra === TIER) return ofTier !== undefined;
-      return (
-        Object.keys(rates).map(unitOf).includes(extra) || AT_TOKEN_RATE[extra]?.test(id) === true
-      );
-    };
-    return { rates, covers };
+    const covers = (extra: string): boolean =>
+      extra === TIER ? ofTier !== undefined : hasRateFor(extra, rates, list.id);
+    return { rates, covers, unrated: [] };
   }
 
   /** Null if the package cannot apply the rates. */
@@ -225,6 +231,28 @@ export class Prices {
       provider === undefined ? {} : { providerId: provider },
     );
   }
+}
+
+/** The table's rates fill no gap in the operator's, whose contract may differ in those too. */
+function ownTariff(rates: Rates, id: string, listed: Rates = {}): Tariff {
+  if (areZero(rates)) return { rates, covers: () => true, unrated: [] };
+  const lacking = Object.keys(listed).filter((rate) => !(rate in rates || DEFAULT_RATE.test(rate)));
+  const covers = (extra: string): boolean =>
+    extra === 'cache_write_1h_tokens' || hasRateFor(extra, rates, id);
+  return { rates, covers, unrated: lacking.map(unitOf) };
+}
+
+/** `id`: of the model in the table. */
+function hasRateFor(extra: string, rates: Rates, id: string): boolean {
+  return Object.keys(rates).map(unitOf).includes(extra) || AT_TOKEN_RATE[extra]?.test(id) === true;
+}
+
+function areZero(rates: Rates): boolean {
+  return Object.values(rates).every((rate) =>
+    typeof rate === 'object'
+      ? rate.base === 0 && rate.tiers.every(({ price }) => price === 0)
+      : rate === 0,
+  );
 }
 
 /** Whether one of the units has a rate that only the package knows how to apply. */

@@ -285,7 +285,7 @@ function storedId(id: string, inputTokens: number): string {
   return id.length > NAME_CHARS_MAX ? createHash('sha256').update(id).digest('hex') : id;
 }
 
-function nameIn(value: unknown): string {
+export function nameIn(value: unknown): string {
   return typeof value === 'string' ? value.slice(0, NAME_CHARS_MAX).toWellFormed() : '';
 }
 

@@ -107,10 +107,30 @@ test('the hosted tools of a response count, although its usage omits them', asyn
   }
 });
 
-test("the operator's price covers all usage of its model", async () => {
-  const own = await Prices.load(parsePrices({ 'gpt-4o*': { input_mtok: 10, output_mtok: 0 } }));
-  const report = { usage: SPOKEN, service_tier: 'scale' };
-  assert.equal(await usdOf('gpt-4o-audio-preview', report, own), 1);
+test("the operator's price covers only the usage that it has a rate for, unless it is 0", async () => {
+  const text = { input_mtok: 10, output_mtok: 0 };
+  const searched = { ...TOKENS, server_tool_use: { web_search_requests: 2 } };
+  const shown = { ...TOKENS, input_tokens_details: { image_tokens: 1000 } };
+  const cases = [
+    ['gpt-audio', text, CHAT, 1],
+    ['gpt-audio', text, SPOKEN, null],
+    ['ours', text, SPOKEN, null],
+    ['gpt-audio', { ...text, input_audio_mtok: 20 }, SPOKEN, null],
+    ['gpt-audio', { ...text, input_audio_mtok: 20, output_audio_mtok: 40 }, SPOKEN, 1.05],
+    ['gemini-2.5-flash', text, { ...CHAT, prompt_tokens_details: AUDIO }, null],
+    ['claude-opus-5', text, searched, null],
+    ['claude-opus-5', { ...text, web_searches_kcount: 5 }, searched, 1.01],
+    ['claude-opus-5', text, { ...TOKENS, speed: 'fast' }, null],
+    ['claude-opus-5', text, { ...TOKENS, service_tier: 'batch' }, null],
+    ['gpt-4o', text, shown, 1],
+    ['gpt-image-1', text, shown, null],
+    ['perplexity/sonar', text, CHAT, null],
+    ['gpt-audio', { ...text, input_mtok: 0 }, { ...SPOKEN, service_tier: 'scale' }, 0],
+  ] as const;
+  for (const [model, rates, usage, usd] of cases) {
+    const own = await Prices.load(parsePrices({ [model]: rates }));
+    assert.equal(await usdOf(model, { usage }, own), usd, JSON.stringify([model, rates, usage]));
+  }
 });
 
 test('a call that was stored without the mark of extras keeps its price', () => {

@@ -233,6 +233,11 @@ export class Bill {
     return { nanos: nanos ?? prices.knownNanosOf(model, call), isPriced: nanos !== null };
   }
 
+  /** Whether a call of the model is known to add nothing to `spent`. */
+  async isFree(model: string, provider: string, ms: number): Promise<boolean> {
+    return (await this.#loadPrices()).isFree(model, provider, ms);
+  }
+
   /** `peerTimeouts`: the request timeouts that other nodes may take. */
   #parts(query: Omit<PartQuery, 'groups'>, peerTimeouts: number): Promise<Part[]> {
     const deadline = this.#after(TIMEOUTS_MAX);

@@ -1,9 +1,9 @@
 /** Refuses the paid calls of an application whose bill has reached `max_usd_per_day`. */
-import type { FastifyRequest } from 'fastify';
 import { ApiError, DAILY_LIMIT } from '../../base/errors.ts';
 import { DAY_MS } from '../../base/time.ts';
+import type { Call } from '../../gateway/index.ts';
+import { nameIn } from '../../prices/index.ts';
 import type { ApiRouteDeps } from '../operation.ts';
-import { appNameOf } from './app-calls.ts';
 
 /** The longest wait for a reading of the bill, by `if_store_fails`. */
 const WAIT_MS = { answer: 280, fail: 3000 } as const;
@@ -25,12 +25,13 @@ export async function dailyLimitOf(
 
 /** Throws ApiError: rate_limited, timeout. */
 export async function assertBelowDailyLimit(
-  request: FastifyRequest,
+  call: Call,
+  appName: string | undefined,
   deps: ApiRouteDeps,
-  appName = appNameOf(request).appName,
 ): Promise<void> {
   if (appName === undefined) return;
-  const limit = await dailyLimitOf({ tenant: request.grant.tenant, app: appName }, deps);
+  const limit = await dailyLimitOf({ tenant: call.tenant, app: appName }, deps);
+  if (limit === null || limit === 'below' || (await isFree(call, deps))) return;
   if (limit === 'reached') {
     // The caller may lack the right to read the bill, so the message has no amount.
     throw new ApiError(
@@ -40,11 +41,18 @@ export async function assertBelowDailyLimit(
       Math.ceil((DAY_MS - (Date.now() % DAY_MS)) / 1000),
     );
   }
-  if (limit === 'unknown' && deps.apps.of(appName).ifStoreFails === 'fail') {
+  if (deps.apps.of(appName).ifStoreFails === 'fail') {
     throw new ApiError(
       'timeout',
       `The application ${appName} has a daily limit, and this node has not read its bill yet. Retry.`,
       { outcome: 'not_applied' },
     );
   }
+}
+
+async function isFree(call: Call, { bill, gateway }: ApiRouteDeps): Promise<boolean> {
+  const { model, models: fallbacks } = call.body?.fields ?? {};
+  // OpenRouter may answer with any of `models`.
+  if (typeof model !== 'string' || fallbacks != null || !gateway) return false;
+  return bill.isFree(nameIn(model), await gateway.providerOf(call), Date.now());
 }

@@ -125,18 +125,19 @@ function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): vo
 async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Promise<void> {
   const { request } = reply;
   const gateway = gatewayOf(deps);
-  if (isPaid(path)) await assertBelowDailyLimit(request, deps);
   const protocol = gateway.protocolAt(path);
   const responses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
   const body = modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
   const call = callOf(reply, body, deps);
+  const assertBelowLimit = (app: string | undefined) => assertBelowDailyLimit(call, app, deps);
+  if (isPaid(path)) await assertBelowLimit(call.appName);
   if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
   const mayBeProviders = path.startsWith('/responses') && passesKey(request, gateway.hasKey(call));
   if (mayBeProviders && (await isProvidersChat(request, body.fields, deps)))
     return gateway.passOn(path, call);
   const turn = protocol && turnOf(request, { protocol, body }, deps);
   if (turn !== null) {
-    return gateway.answer({ ...call, ...turn }).catch((error: unknown) => {
+    return gateway.answer({ ...call, ...turn, assertBelowLimit }).catch((error: unknown) => {
       if (!isErasure(error) || !mayRetryConflict(request, turn)) throw error;
       throw new ApiError('context_not_found', 'An erasure has ended this call.');
     });

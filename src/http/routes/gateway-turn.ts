@@ -13,7 +13,6 @@ import { grantedId } from '../hooks/callers.ts';
 import { assertRight, prefixToCreate } from '../hooks/rights.ts';
 import { parseText, type ApiRouteDeps } from '../operation.ts';
 import { answersUnstored, appNameOf, appOf, ownerOf, type Sent } from './app-calls.ts';
-import { assertBelowDailyLimit } from './daily-limit.ts';
 import { idempotencyKey } from './message-routes.ts';
 
 export const HEADERS = {
@@ -78,7 +77,6 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     ...sent,
     ...ownerOf(request, sent),
     ...(deps.apps.hasFile && { apps: deps.apps }),
-    assertBelowLimit: (app) => assertBelowDailyLimit(request, deps, app),
     destination,
     previous,
     mode: conversation === null && previous === null ? sentMode : 'new',
