@@ -135,12 +135,12 @@ table(
   ${call('id: b')}
   ${call('id: c')}
   GET /costs?prefix=named => 200 total.calls: 3, total.priced_usd: 2, total.usd: null
-  POST ~/usage {id: a, model: two, service_tier: flex, usage: {prompt_tokens: 3000, completion_tokens: 9}} => 200
+  POST ~/usage {id: a, model: two, service_tier: default, usage: {prompt_tokens: 3000, completion_tokens: 9}} => 200
   POST ~/messages {message: ${HI}} => 201
   ${call('id: a, version: 3')}
   ${call('id: b, version: 3')}
   GET /costs?prefix=named => 200 total.calls: 3, total.unmeasured_calls: 0, total.usd: 8
-  GET ~/costs => 200 calls.id: [a, b, c], calls.version: [1, 2, 2], calls.0.provider: llm.example, calls.0.service_tier: flex, total.unmeasured_calls: absent
+  GET ~/costs => 200 calls.id: [a, b, c], calls.version: [1, 2, 2], calls.0.provider: llm.example, calls.0.service_tier: default, total.unmeasured_calls: absent
   ${call('id: chatcmpl-7', '~', 2000)}
   ${call('id: chatcmpl-7', '~', 3000)}
   GET /costs?prefix=named => 200 total.calls: 5
