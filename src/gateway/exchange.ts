@@ -11,6 +11,7 @@ import { assertWaiting, type GatewayParts } from './parts.ts';
 import { StoreWait } from './store-wait.ts';
 import { CHARS_PER_TOKEN, sizeKeyOf } from './plan/budgets.ts';
 import { cutAlone } from './prompts/cut-alone.ts';
+import { LOST_TASK_WARNING } from './prompts/lost-task.ts';
 import { eventText } from './relay/event-relay.ts';
 import { STREAM_HEADERS } from './relay/program-stream.ts';
 import type { Relayed } from './relay/relay.ts';
@@ -73,7 +74,7 @@ export class Exchange {
   #cutToBudget(): void {
     const { protocol, body, settings } = this.#call;
     if (settings.token_budget === undefined || protocol.isEditedByProvider(body.fields)) return;
-    cutAlone(this.#call, settings.token_budget * CHARS_PER_TOKEN);
+    cutAlone(this.#call, settings.token_budget * CHARS_PER_TOKEN, { isBudgetSet: true });
   }
 
   async #answer(meter: CallMeter, started: () => Promise<Start>): Promise<void> {
@@ -135,6 +136,7 @@ export class Exchange {
     const response = protocol.responseOf(await conversation.answerEndingWith(last));
     this.#stored.headers['idempotent-replayed'] = 'true';
     if (receiptOf(last)?.isCut) this.#stored.headers['fastpaca-cut'] = 'true';
+    if (receiptOf(last)?.mayLackTask) this.#stored.headers['fastpaca-warning'] = LOST_TASK_WARNING;
     if (protocol.isStreamed(body.fields)) {
       const events = protocol.eventsOf(response, body.fields);
       this.#respond(200, STREAM_HEADERS).end(events.map(eventText).join(''));
@@ -157,6 +159,7 @@ export class Exchange {
 
   #respond(status: number, headers: OutgoingHttpHeaders) {
     if (this.#call.body.isPartial) this.#stored.headers['fastpaca-cut'] = 'true';
+    if (this.#call.body.mayLackTask) this.#stored.headers['fastpaca-warning'] = LOST_TASK_WARNING;
     return this.#call.respond(status, { ...headers, ...this.#stored.headers });
   }
 }

@@ -47,6 +47,8 @@ export class ModelRequest extends ModelBody implements RequestParts {
   readonly messageBytes: number;
   /** The upstream gets only a part of the history. */
   isCut = false;
+  /** That part lacks a message that may be an agent's task. */
+  mayLackTask = false;
   readonly #member: string;
   /** The memory of the request as it came. */
   readonly #bytes: number;

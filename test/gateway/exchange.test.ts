@@ -150,7 +150,7 @@ test('without the store, a request is cut to its budget or after a refusal as to
   assert.equal(await sizes({}, FILTERED), '400 whole');
   // After a task, the same messages are an agent's outputs.
   messages = LONG.with(0, user('Count the drafts.'));
-  assert.equal(await sizes({ 'fastpaca-budget': '1000' }), '200 whole');
+  assert.equal(await sizes({ 'fastpaca-budget': '1000' }), '200 cut');
   assert.equal(await sizes({}, tooLong(900, 3000)), '400 whole');
 });
 

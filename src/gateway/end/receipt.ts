@@ -43,6 +43,8 @@ export interface Receipt {
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   readonly isCut?: true | undefined;
+  /** The program was warned of this cut (prompts/lost-task.ts). */
+  readonly mayLackTask?: true | undefined;
   /** Checksums of the messages that the model got. Present only with `differs`. */
   readonly held?: SentChecksums | undefined;
   /** The size in bytes of a history that the model refused. A request with as many is cut at once. */
@@ -74,7 +76,7 @@ export interface Receipt {
 /** The members of a receipt that describe what the model was sent. */
 export type PromptFacts = Pick<
   Receipt,
-  'differs' | 'isCut' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount' | 'leftOut' | 'omitted'
+  'differs' | 'isCut' | 'mayLackTask' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount' | 'leftOut' | 'omitted'
 >;
 
 /** The digest of a call's Idempotency-Key. */

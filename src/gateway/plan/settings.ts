@@ -27,6 +27,8 @@ export interface CallSettings {
   readonly model: string;
   /** Of this call's window. */
   readonly budget: number;
+  /** That budget is a setting, and not derived from the model's size. */
+  readonly isBudgetSet: boolean;
   /** The policy shows messages as they are. */
   readonly isTransparent: boolean;
 }
@@ -109,6 +111,7 @@ function laterSettings(turn: ModelCall, info: ContextInfo, fit: ModelFit): CallS
     change: hasChanges || storesFit ? change : null,
     model: changes.model ?? info.model ?? '',
     budget,
+    isBudgetSet: budget === given && (asked.token_budget !== undefined || !info.hasDefaultBudget),
     isTransparent: isTransparent(policy),
   };
 }
@@ -128,6 +131,7 @@ function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
     change: null,
     model: model ?? '',
     budget,
+    isBudgetSet: budget === given,
     isTransparent: isTransparent(policy),
   };
 }

@@ -6,8 +6,10 @@
  *   cut       system                             output   A3   output
  *
  * Outputs are guessed. The guess never chooses messages, so a false alarm costs at most a refusal.
+ * It never overrules a budget that was set: that cut is made, and the program gets a warning.
  */
 import { withoutGuessedOutputs } from '../../contexts/index.ts';
+import type { ModelRequest } from '../../ingest/index.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { hasResults, isCompaction, userMessages } from './cut-request.ts';
@@ -18,6 +20,16 @@ const FILE_TOKENS = 1000;
 const OPENING = /^.{0,2}(?:\p{L}+|.)/su;
 
 type Messages = readonly ItemMessage[];
+
+export const LOST_TASK_WARNING =
+  "The cut to your budget dropped a message that may be an agent's task. " +
+  'Put the task into the system prompt, raise the budget, or turn on summaries.';
+
+/** Whether a cut that loses the task is made. If so, notes the loss for the warning. */
+export function acceptLoss(body: ModelRequest, isBudgetSet: boolean): boolean {
+  body.mayLackTask ||= isBudgetSet;
+  return body.mayLackTask;
+}
 
 /** Whether the request has outputs, and `kept` lacks the newest other message of the user. */
 export function losesTask(request: Messages, kept: Messages): boolean {

@@ -13,7 +13,7 @@ import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
-import { losesTask } from './lost-task.ts';
+import { acceptLoss, losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt } from './prompt.ts';
 
@@ -44,8 +44,9 @@ export class OwnPrompt extends Prompt {
   }
 
   async prepare(): Promise<void> {
+    if (!this.#mustBeCut()) return;
     // The request's messages may be larger than the window's, which can have shortened results.
-    if (this.#mustBeCut()) this.#use(await this.#search(this.turn.budget, tokensByWindow));
+    this.#use(await this.#search(this.turn.budget, tokensByWindow), this.turn);
   }
 
   async shorten(share: number): Promise<boolean> {
@@ -128,11 +129,12 @@ export class OwnPrompt extends Prompt {
   }
 
   /** Puts the cut into the request. False if it drops nothing, or would drop an agent's task. */
-  #use(cut: Cut): boolean {
+  #use(cut: Cut, { isBudgetSet = false } = {}): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
     const isCovered = cut.hasSummary && cut.window.fields.summarised === true;
-    if (!isCovered && losesTask(protocol.messagesOf(body), cut.own)) return false;
+    const isTaskLost = !isCovered && losesTask(protocol.messagesOf(body), cut.own);
+    if (isTaskLost && !acceptLoss(body, isBudgetSet)) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
     this.tokens = tokensByBytes(cut);

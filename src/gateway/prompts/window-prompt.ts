@@ -3,7 +3,7 @@ import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import type { Window } from '../protocols/protocol.ts';
-import { losesTask } from './lost-task.ts';
+import { acceptLoss, losesTask } from './lost-task.ts';
 import { Prompt } from './prompt.ts';
 
 export class WindowPrompt extends Prompt {
@@ -11,20 +11,20 @@ export class WindowPrompt extends Prompt {
   #fields: Window['fields'] | null = null;
 
   async prepare(): Promise<void> {
-    const { isRequestWhole, isWindowWhole, budget } = this.turn;
+    const { isRequestWhole, isWindowWhole, budget, isBudgetSet } = this.turn;
     if (isRequestWhole && isWindowWhole && this.freshCount === undefined) return;
     const stored = await this.#read(null);
     const { token_budget, used_tokens } = stored.fields;
     const smaller = token_budget > budget && used_tokens > budget ? budget : null;
     const window = smaller === null ? stored : await this.#read(smaller);
-    if (this.#losesTask(window)) this.#keepRequest();
+    if (this.#losesTask(window) && !acceptLoss(this.call.body, isBudgetSet)) this.#keepRequest();
     else this.#use(window, smaller === null ? null : stored.messages.length);
   }
 
   async shorten(share: number): Promise<boolean> {
     const before = this.tokens;
     const window = await this.#read(Math.max(1, Math.floor(before * share)));
-    if (this.#losesTask(window)) return false;
+    if (this.#losesTask(window) && !this.call.body.mayLackTask) return false;
     this.#use(window, this.record.differs?.sent ?? this.call.body.messages.length);
     return this.tokens < before;
   }

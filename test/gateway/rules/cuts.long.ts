@@ -83,15 +83,15 @@ rule('a chat of one template is cut, and a replay tells of the cut', async ({ na
   assert.equal(headers.get('fastpaca-cut'), 'true');
 });
 
-rule('an agent above its budget goes whole while the model takes it', async (chat) => {
+rule('a budget that was set holds, with a warning if it may cost a task', async (chat) => {
   const steps = [1, 2, 3, 4].flatMap((i) => [
     `Step ${i} of ${chat.name}`,
     `OUT-${i} ${words(500)}`,
   ]);
   const texts = ['TASK-1', ...steps];
   const { headers } = await chat.ask(texts, 'Done', { 'fastpaca-budget': '1000' });
-  assert.equal(headers.get('fastpaca-cut'), null);
-  assert.deepEqual(gateway.model.seen.at(-1)?.body[chat.way.member], chat.messagesOf(texts));
+  assert.match(headers.get('fastpaca-warning') ?? '', /agent's task/);
+  assert.deepEqual(namesIn(gateway.model.seen.at(-1)?.text ?? ''), ['OUT-4']);
   assert.deepEqual(await chat.stored(), [[...texts, 'Done']]);
 });
 
