@@ -58,9 +58,10 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
   const writes = { begin: async () => ({ kind: 'unrecorded' }), end: async () => undefined };
   const sizes = { of: async () => ({ source: 'default' }), took() {} };
   const upstream = { api: 'openai', sizes, reader: reportReader('dummy'), timeoutMs: 60_000, call };
+  const typed = { tail: async () => ({ messages: [] }) };
   const parts: object = {
     upstreams: [upstream],
-    store: { summaries, atomicCalls: async () => writes },
+    store: { summaries, typed, atomicCalls: async () => writes },
     metrics: { modelCalled() {} },
   };
   const summariser = new Summariser({ ...(parts as SummariserOptions), model: 'dummy' });

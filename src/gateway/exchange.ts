@@ -51,7 +51,7 @@ export class Exchange {
 
   /** Whether the model may get the request while the store finds its conversation. */
   #mayAskFirst(): boolean {
-    const { destination, isAside, isRetry, cuts } = this.#call;
+    const { destination, isAside, isRetry, cuts, protocol, body } = this.#call;
     if (destination.kind !== 'sought' || isAside) return false;
     // The model would be paid for an answer that the program does not get.
     if (destination.app.isLimited) return false;
@@ -59,9 +59,11 @@ export class Exchange {
     // The answer to a retry may be stored already.
     if (isRetry) return false;
     if (cuts !== 'ifTooLong') return cuts === 'never';
+    // The paused request may have been cut.
+    if (protocol.resumeTokenIn?.(body.fields) !== undefined) return false;
     if (this.#parts.omissions.hasScope(destination.app.scope)) return false;
     const { sizes } = this.#parts.upstream;
-    return !sizes.mayBeTooLong(sizeKeyOf(this.#call), this.#call.body.messageBytes);
+    return !sizes.mayBeTooLong(sizeKeyOf(this.#call), body.messageBytes);
   }
 
   /** Whether the answer must not begin before its conversation is known. */

@@ -28,8 +28,9 @@ const TOTAL_FACTOR = 6;
 /** Time to store what was shown of the answers that a stop has ended. */
 const LAST_WRITES_MS = 1500;
 const CHECKPOINTS_MAX = 4096;
+const PAUSES_MAX = 4096;
 
-type OwnParts = 'upstream' | 'sender' | 'pacer' | 'checkpoints' | 'omissions' | 'later';
+type OwnParts = 'upstream' | 'sender' | 'pacer' | 'checkpoints' | 'pauses' | 'omissions' | 'later';
 
 export interface GatewayOptions extends Omit<GatewayParts, OwnParts> {
   /** One upstream for each API. If OpenAI's is the only one, it serves Anthropic's API too. */
@@ -150,6 +151,7 @@ export class Gateway {
       upstream,
       later: (work) => void this.#track(work),
       checkpoints: new LruCache(CHECKPOINTS_MAX, () => 1),
+      pauses: new LruCache(PAUSES_MAX, () => 1),
       sender: new Sender(upstream),
       pacer: new Pacer(),
       omissions: new OmissionMemory(),

@@ -5,6 +5,7 @@ import type { LruCache } from '../base/lru-cache.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { Call, ModelCall } from './call.ts';
+import type { Recipe } from './end/receipt.ts';
 import type { Checkpoint } from './find/fingerprints.ts';
 import type { OmissionMemory } from './omit/memory.ts';
 import type { Sender } from './send/sender.ts';
@@ -18,6 +19,8 @@ export interface GatewayParts extends CallParts {
   readonly pacer: Pacer;
   readonly omissions: OmissionMemory;
   readonly checkpoints: LruCache<Checkpoint>;
+  /** Paused turns by their tokens (prompts/paused-turns.ts). */
+  readonly pauses: LruCache<{ readonly recipe: Recipe; readonly context: string }>;
   /** A disk is low, or a group may lack its quorum. */
   readonly mayRefuseWrites: () => boolean;
 }

@@ -138,9 +138,8 @@ export class StoredCall {
   }
 
   async #preparePrompt(turn: AttemptedTurn): Promise<void> {
-    const { prompt } = turn.attempts;
     try {
-      await this.#storeWait.wait(prompt.prepare());
+      await this.#storeWait.wait(turn.attempts.prepare());
       turn.attempts.omissions.apply();
       this.#abort.signal.throwIfAborted();
     } catch (error) {

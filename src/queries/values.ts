@@ -12,6 +12,7 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly erasing?: true;
   readonly forked_from?: { readonly seq: number };
   readonly model?: string | null;
+  readonly dialect?: string;
   readonly token_budget: number;
   /** The budget is the default, and nobody is known to have chosen it. */
   readonly hasDefaultBudget?: boolean;
@@ -65,6 +66,7 @@ export function contextInfo(config: ContextConfig, header: ContextHeader): Conte
     metadata: JSON.parse(Buffer.from(config.metadataText).toString()),
     policy: policyOf(config.policy),
     ...belongingOf(config),
+    ...(config.dialect && { dialect: config.dialect }),
     ...(fit && { model_fit: fit }),
     ...(app && { app }),
     ...(checksumKey !== undefined && { checksum_key: checksumKey }),

@@ -3,6 +3,11 @@ import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { contextPath } from '../../../sdk/src/client/context.ts';
 import type { ContextInfo, Window } from '../../../sdk/src/client/types.ts';
+import {
+  UNSUMMARISED_REASONS,
+  unsummarisedIn,
+  type Unsummarised,
+} from '../../../src/messages/unsummarised.ts';
 
 export type Compaction = components['schemas']['Compaction'];
 /** Versions that a restore has skipped, both included. */
@@ -36,15 +41,21 @@ export interface SummaryState {
   readonly to_seq: number;
   /** Known only of the newest window. */
   readonly is_owed: boolean;
+  /** The reason why none is written. */
+  readonly unsummarised?: Unsummarised;
 }
 
 export function summaryState(window: Window, info: ContextInfo): SummaryState {
   const to_seq = window.segments.find(({ type }) => type === 'summary')?.to_seq ?? 0;
   const isDue = info.needs_compaction && window.version === info.version;
-  return { to_seq, is_owed: info.policy.strategy === 'summary' && isDue };
+  if (info.policy.strategy !== 'summary') return { to_seq, is_owed: false };
+  const unsummarised = unsummarisedIn(window.messages);
+  return unsummarised ? { to_seq, is_owed: false, unsummarised } : { to_seq, is_owed: isDue };
 }
 
-export function summarySentences({ to_seq, is_owed }: SummaryState): string[] {
+export function summarySentences({ to_seq, is_owed, unsummarised }: SummaryState): string[] {
+  if (unsummarised)
+    return [`No summary is written or sent: ${UNSUMMARISED_REASONS[unsummarised]}.`];
   const covers = to_seq === 0 ? [] : [`The summary covers the messages up to #${to_seq}.`];
   return is_owed ? [...covers, 'A summary of what has left the window is still owed.'] : covers;
 }

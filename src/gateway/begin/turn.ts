@@ -20,10 +20,15 @@ import type { WritePlan } from '../plan/log-changes.ts';
 import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { settingsFor } from '../plan/settings.ts';
+import { pausedTurnOf, type PausedTurn } from '../prompts/paused-turns.ts';
+import { summaryUseOf, withReason } from '../prompts/summary-use.ts';
 
 /** The history of a request whose program keeps it, and sends it with each call. */
 export type OwnHistory = NonNullable<PlannedTurn['own']> &
-  Pick<Receipt, 'tooLongAt' | 'held'> & { readonly count: number };
+  Pick<Receipt, 'tooLongAt' | 'held'> & {
+    readonly count: number;
+    readonly keepsExchanges: boolean;
+  };
 
 /** A turn whose question is stored. It keeps no message, because it may wait for long. */
 export interface OpenTurn
@@ -44,7 +49,14 @@ export interface OpenTurn
   readonly hasHistory: boolean;
   /** The request may go on as it came if the window is whole. */
   readonly isRequestWhole: boolean;
-  readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
+  readonly receipt: Pick<
+    Receipt,
+    'request' | 'key' | 'isRetry' | 'history' | 'echo' | 'settled' | 'unsummarised'
+  >;
+  /** The length of the request's list of messages. */
+  readonly requestCount: number;
+  /** The turn that the request resumes. */
+  readonly paused?: PausedTurn | undefined;
   readonly key: CallKey | null;
   readonly replacer: Replacer;
   /** Of the answer before. */
@@ -63,10 +75,12 @@ export async function beginTurn(
   const { client, protocol, body, rights } = call;
   const { conversation, info, metadata, ifRevision } = planned;
   const { context } = conversation;
-  const plan = { ...planned.plan, copies: await copiesOf(planned) };
   const fitting = settingsFor(call, info, parts.upstream.sizes);
   const settings = await (ifRevision === undefined ? fitting : fitting.catch(nullIfRefused));
   if (settings === null) return null;
+  const summaryUse = await summaryUseOf(call, planned, settings);
+  const messages = withReason(planned.plan, summaryUse);
+  const plan = { ...planned.plan, messages, copies: await copiesOf(planned) };
   meter.notePayer(call.tenant, await admittedPayer(call, info));
   const people = { from: call.from, author: earlierAsker(planned) };
   const open = await OpenCall.prepare(parts, { context, client, meter, abort, ...people });
@@ -126,12 +140,15 @@ export async function beginTurn(
       isRetry: (call.isRetry && turn.key === null) || undefined,
       history: plan.wholeCount ?? undefined,
       echo: ownPlaces(plan.echo, info),
+      ...summaryUse,
     },
+    requestCount: body.messages.length,
+    paused: pausedTurnOf({ parts, call }, planned),
     key: turn.key,
     replacer: replacerOf(call),
     previous: planned.previous && carriedOver(planned.previous),
     recording,
-    own: ownHistoryOf(call, planned, { isRequestWhole, recording }),
+    own: ownHistoryOf(call, planned, { isRequestWhole, recording, ...summaryUse }),
     fingerprintsOf: planned.fingerprintsOf,
     logDigestOf: planned.logDigestOf,
   };
@@ -160,14 +177,19 @@ async function recordingOf({ conversation, info, own, previous }: PlannedTurn) {
 function ownHistoryOf(
   call: Turn,
   planned: PlannedTurn,
-  { isRequestWhole, recording }: Pick<OpenTurn, 'isRequestWhole' | 'recording'>,
+  {
+    isRequestWhole,
+    recording,
+    settled,
+  }: Pick<OpenTurn, 'isRequestWhole' | 'recording'> & Pick<Receipt, 'settled'>,
 ) {
   const { conversation, messages, previous, own } = planned;
   const isLeftToProvider = isRequestWhole && call.protocol.isEditedByProvider(call.body.fields);
   if (own === undefined && !isLeftToProvider) return undefined;
   const held: Receipt['held'] = own?.isExact === false ? checksumsOf(messages, recording) : 'all';
   const tooLongAt = refusedBytes(call, previous);
-  return { isExact: true, conversation, ...own, count: messages.length, held, tooLongAt };
+  const history = { count: messages.length, keepsExchanges: settled !== undefined };
+  return { isExact: true, conversation, ...own, ...history, held, tooLongAt };
 }
 
 /** After a rewind, its own or that of a refused question, a turn may bring removed messages back. */

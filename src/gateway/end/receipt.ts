@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import type { SentChecksums } from '../../messages/item-keys.ts';
+import type { Unsummarised } from '../../messages/unsummarised.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
@@ -29,6 +30,28 @@ export interface Choices {
   /** Digests of the request's messages and of its system prompt (find/fingerprints.ts). */
   readonly history?: string | undefined;
   readonly prompt?: string | undefined;
+}
+
+export interface CutRules {
+  /** The tokens that the cut aims at. */
+  readonly budget: number;
+  /** The log has exactly the request's messages. */
+  readonly isExact: boolean;
+  /** The log has no exchange that the request lacks. */
+  readonly takesSummary: boolean;
+}
+
+/** The inputs from which a prompt can be made again (prompts/paused-turns.ts). */
+export interface Recipe {
+  /** The number of the request's messages. */
+  readonly count: number;
+  /** Absent if the model got the whole request. `budget` null: the context's. */
+  readonly window?: { readonly version: number; readonly budget: number | null };
+  /** Present if the model got a cut of the request that imitates the window. */
+  readonly cut?: CutRules;
+  readonly freshCount?: number | undefined;
+  /** The positions, among the prompt's contents, of those that a note replaced. */
+  readonly leftOut: readonly number[];
 }
 
 export interface Receipt {
@@ -61,6 +84,11 @@ export interface Receipt {
   readonly chain?: string | undefined;
   /** Of the log up to here, if a request at a context's URL had all of it (find/log-digest.ts). */
   readonly log?: { readonly length: number; readonly digest: string } | undefined;
+  /** A digest of the request before its question, while it keeps every exchange (prompts/summary-use.ts). */
+  readonly settled?: string | undefined;
+  readonly unsummarised?: Unsummarised | undefined;
+  /** Present if the answer has paused its turn. */
+  readonly recipe?: Recipe | undefined;
   /** Read it with `choicesIn`. */
   readonly choices?: Choices | undefined;
   /** The number of messages in the answer. */
@@ -76,7 +104,16 @@ export interface Receipt {
 /** The members of a receipt that describe what the model was sent. */
 export type PromptFacts = Pick<
   Receipt,
-  'differs' | 'isCut' | 'mayLackTask' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount' | 'leftOut' | 'omitted'
+  | 'differs'
+  | 'isCut'
+  | 'mayLackTask'
+  | 'held'
+  | 'tooLongAt'
+  | 'tooLongFor'
+  | 'freshCount'
+  | 'leftOut'
+  | 'omitted'
+  | 'recipe'
 >;
 
 /** The digest of a call's Idempotency-Key. */
@@ -101,6 +138,14 @@ function isReceipt(value: unknown): value is Receipt {
   if (held !== 'all' && !isCount(asObject(held)['count'])) return false;
   if (omitted !== undefined && !isSearchState(omitted)) return false;
   return echo === undefined || (isObject(echo) && Object.values(echo).every(isRepeatedField));
+}
+
+/** Undefined if the receipt has none, or a malformed one. */
+export function recipeIn(receipt: Receipt | undefined): Recipe | undefined {
+  const { count, freshCount = 0, leftOut, window = { version: 0 } } = asObject(receipt?.recipe);
+  const { version, budget } = asObject(window);
+  const hasCounts = [count, freshCount, version, budget ?? 0].every(isCount);
+  return hasCounts && Array.isArray(leftOut) ? receipt?.recipe : undefined;
 }
 
 function isRepeatedField(value: unknown): boolean {

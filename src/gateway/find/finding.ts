@@ -10,6 +10,7 @@ import { keyOf, type Choices, type Receipt } from '../end/receipt.ts';
 import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
 import type { Answer } from '../protocols/protocol.ts';
 import type { LogDigester } from './log-digest.ts';
+import type { Anchor } from './match-conversation.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
 /** Findings in order of preference. The search resumes only if one could not be stored. */
@@ -40,6 +41,8 @@ export interface PlannedTurn extends Found {
   readonly own?: {
     /** After the plan, the log has exactly the request's messages. */
     readonly isExact: boolean;
+    /** The answer at which request and log line up, if the plan keeps the log before it. */
+    readonly anchor?: Anchor;
     /** The conversation whose window tells how much of the request fits. */
     readonly conversation: StoredConversation;
   };

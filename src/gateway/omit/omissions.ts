@@ -49,6 +49,8 @@ interface Options {
  * refused one, and `finish` at the end. No method throws, because a fault here must not fail a call.
  */
 export class Omissions {
+  /** The positions, among the prompt's contents, of those that the last attempt left out. */
+  positions: readonly number[] = [];
   readonly #options: Options;
   readonly #model: string;
   /** The turn's key in `memory.unanswered`. */
@@ -83,7 +85,9 @@ export class Omissions {
 
   /** Replaces refused contents among the prompt's messages with notes. */
   apply(): void {
-    const { call, memory } = this.#options;
+    const { call, memory, prompt } = this.#options;
+    const { resumed } = prompt;
+    if (resumed !== undefined) return this.#guarded(() => this.#repeat(resumed.recipe.leftOut));
     const mayOmit =
       this.#search !== null || this.#before !== NOTHING_REFUSED || memory.hasScope(this.#scope);
     if (mayOmit && call.cuts !== 'never') this.#guarded(() => this.#apply());
@@ -100,11 +104,29 @@ export class Omissions {
   }
 
   #apply(): void {
+    if (this.#search === null && sumsIn(this.#firstState()).length === 0) return;
+    const chosen = splitMessages(this.#options.call.body.chosenJson);
+    const suspects = this.#suspectsIn(chosen);
+    const leftOut = new Set(this.#begunSearch().leftOut(suspects));
+    this.positions = suspects.flatMap((suspect, i) => (leftOut.has(suspect) ? i : []));
+    this.#leaveOut(chosen, [...leftOut]);
+  }
+
+  /** Leaves out the same contents as the paused request did. */
+  #repeat(positions: readonly number[]): void {
+    if (positions.length === 0) return;
+    const chosen = splitMessages(this.#options.call.body.chosenJson);
+    const suspects = this.#suspectsIn(chosen);
+    this.#begunSearch();
+    this.#leaveOut(
+      chosen,
+      positions.flatMap((i) => suspects[i] ?? []),
+    );
+  }
+
+  #leaveOut(chosen: MessageList, leftOut: readonly Suspect[]): void {
     const { call, prompt } = this.#options;
     const { protocol, body } = call;
-    if (this.#search === null && sumsIn(this.#firstState()).length === 0) return;
-    const chosen = splitMessages(body.chosenJson);
-    const leftOut = this.#begunSearch().leftOut(this.#suspectsIn(chosen));
     this.#sums = new Set(leftOut.map(({ sum }) => sum));
     this.#record = null;
     if (leftOut.length === 0) return body.omit(null);

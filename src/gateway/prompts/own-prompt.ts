@@ -2,34 +2,25 @@
  * The prompt when the program keeps the history: the request as it came. A cut keeps some of the
  * request's own messages verbatim, and never adds another message of the log.
  */
-import { stringFrom } from '../../base/json.ts';
-import { dialectOf } from '../../messages/dialects.ts';
-import { listBytes, WireMessage, type MessageList } from '../../ingest/index.ts';
+import { listBytes } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { SUMMARY_PREFIX } from '../../reads/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
-import { itemKeysOf } from '../plan/history.ts';
-import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
-import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
+import { cutByWindow, type OwnCut } from './cut-by-window.ts';
 import { acceptLoss, losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
-import { Prompt } from './prompt.ts';
+import { Prompt, type Source } from './prompt.ts';
 
 /** Each further window in the search for a cut has at most this share of the one before. */
 const STEP_SHARE = 0.9;
 
-interface Cut {
-  readonly messages: MessageList;
-  /** The request's messages among them. */
-  readonly own: readonly ItemMessage[];
-  readonly freshCount: number;
+interface Cut extends OwnCut {
   /** The window that the cut imitates. */
   readonly window: Window;
   /** The cut has exactly the messages of the context's own window. */
   readonly isWindow: boolean;
-  readonly hasSummary: boolean;
+  readonly source: Source;
 }
 
 export class OwnPrompt extends Prompt {
@@ -96,36 +87,13 @@ export class OwnPrompt extends Prompt {
     budget: number,
   ): Promise<Cut> {
     const { protocol, body } = this.call;
-    const { isExact, conversation, count } = this.#own;
+    const { isExact, keepsExchanges, conversation } = this.#own;
     const window = await conversation.window(protocol.format, windowBudget);
-    const { fields, messages: list } = window;
-    const shown = list.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages: list });
-    const alternates = dialectOf('', fields.dialect).alternates === true;
-    const chosen = new Set(chooseMessages(request, shown, { isExact, alternates, budget }));
-    // A system prompt that is a member of its own counts as a message.
-    const first = count - body.messages.length;
-    const places = body.messages.map((message, i) => (chosen.has(first + i) ? [message] : []));
-    const dropped = body.messages.filter((_, i) => !chosen.has(first + i));
-    let freshCount = this.freshCount ?? count;
-
-    // The summary or the passages of another history may have what the program has left out.
-    const mayAdd = dropped.length > 0 && !alternates && isExact && !request.some(isCompaction);
-    const content = (mayAdd && fields.recalled?.text) || null;
-    if (content !== null) {
-      const question = request.findLastIndex(isQuestion);
-      places[question - first]?.unshift(WireMessage.of({ role: 'user', content }));
-      // The thinking of earlier turns has followed other passages.
-      freshCount = Math.min(freshCount, request.slice(question).filter(isAnswer).length);
-    }
-    const summaryAt = mayAdd ? shown.findIndex(isSummary) : -1;
-    if (list[summaryAt]) places[promptOf(request).length - first]?.unshift(list[summaryAt]);
-
-    const kept = this.withFreshThinking(places.flat(), freshCount);
-    const messages = protocol.validCut?.({ kept, dropped }, body) ?? kept;
-    const rest = shown.filter(({ parts }, i) => i !== summaryAt && parts[0]?.['text'] !== content);
-    const own = request.filter((_, i) => chosen.has(i));
-    const isWindow = isExact && windowBudget === null && keysOf(own) === keysOf(rest);
-    return { messages, own, freshCount, window, isWindow, hasSummary: summaryAt !== -1 };
+    const rules = { budget, isExact, takesSummary: isExact || keepsExchanges };
+    const { freshCount } = this;
+    const cut = cutByWindow(window, { ...rules, protocol, body, request, freshCount });
+    const source = { window: { version: window.fields.version, budget: windowBudget }, cut: rules };
+    return { ...cut, window, source, isWindow: cut.equalsWindow && windowBudget === null };
   }
 
   /** Puts the cut into the request. False if it drops nothing, or would drop an agent's task. */
@@ -137,21 +105,13 @@ export class OwnPrompt extends Prompt {
     if (isTaskLost && !acceptLoss(body, isBudgetSet)) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
+    this.source = cut.source;
     this.tokens = tokensByBytes(cut);
     this.freshCount = protocol.withFreshThinking && cut.freshCount;
     const differs = { sent: this.#own.count, kept: cut.own.length };
     this.record = { differs, held: this.checksumsOf(cut.messages) };
     return true;
   }
-}
-
-function isSummary({ parts: [part] }: ItemMessage): boolean {
-  return stringFrom(part?.['text']).startsWith(SUMMARY_PREFIX);
-}
-
-/** A window of the Responses API has its system prompt elsewhere. */
-function keysOf(messages: readonly ItemMessage[]): string {
-  return JSON.stringify(itemKeysOf(messages.filter((message) => !isSystem(message))));
 }
 
 function tokensByBytes({ messages }: Cut): number {

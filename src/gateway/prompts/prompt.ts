@@ -1,9 +1,14 @@
 /** The messages that the model gets in one turn. They are put into the request's body. */
-import { splitMessages, type MessageList } from '../../ingest/index.ts';
+import { listBytes, splitMessages, type MessageList } from '../../ingest/index.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 import type { ModelCall } from '../call.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
-import type { PromptFacts } from '../end/receipt.ts';
+import type { PromptFacts, Recipe } from '../end/receipt.ts';
+import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
+import { withoutPrefill } from '../protocols/contents.ts';
+import { pausedPrompt, type PausedTurn } from './paused-turns.ts';
+
+export type Source = Pick<Recipe, 'window' | 'cut'>;
 
 /** All methods throw ApiError. */
 export abstract class Prompt {
@@ -13,12 +18,16 @@ export abstract class Prompt {
   isTooLong = false;
   /** The window's version. Null unless the chosen messages are the context's window. */
   version: number | null;
+  /** The turn whose prompt the model gets again. */
+  resumed: PausedTurn | undefined;
   protected readonly call: ModelCall;
   protected readonly turn: OpenTurn;
   /** The number of newest answers whose thinking is still valid. See Receipt. */
   protected freshCount: number | undefined;
   /** The messages of the last attempt. Recorded while `version` is null. */
   protected record: PromptFacts = {};
+  /** The origin of those messages. Empty for the whole request. */
+  protected source: Source = {};
 
   constructor(call: ModelCall, turn: OpenTurn) {
     this.call = call;
@@ -30,6 +39,33 @@ export abstract class Prompt {
 
   /** Chooses the messages of the first attempt. */
   abstract prepare(): Promise<void>;
+
+  /** Chooses the messages that the model got before its pause, and then the request's answer so far. */
+  async resume(paused: PausedTurn): Promise<void> {
+    const { protocol, body } = this.call;
+    const before = await pausedPrompt(this.call, paused);
+    const answer = body.messages.slice(withoutPrefill(body.messages).length);
+    const messages = [...before.messages, ...answer];
+    const fields = { ...body.fields, ...before.fields };
+    const got = protocol.messagesOf({ fields, messages });
+    const sent = Math.max(got.length, protocol.messagesOf(body).length);
+    body.replace({ ...before, messages });
+    this.resumed = paused;
+    this.source = paused.recipe;
+    this.version = null;
+    this.tokens = listBytes(messages) / CHARS_PER_TOKEN;
+    this.record = {
+      differs: { sent, kept: got.length },
+      held: checksumsOf(got, this.turn.recording),
+    };
+    // The program joins the pieces of a turn, so they count as one answer.
+    this.freshCount = paused.recipe.freshCount;
+  }
+
+  /** The recipe of the last attempt, before any omission. */
+  get recipe(): Omit<Recipe, 'leftOut'> {
+    return { ...this.source, count: this.turn.requestCount, freshCount: this.freshCount };
+  }
 
   /** Leaves at most this share of the messages. False if they cannot be fewer. */
   abstract shorten(share: number): Promise<boolean>;
@@ -68,8 +104,9 @@ export abstract class Prompt {
     return checksumsOf(protocol.messagesOf({ fields: body.fields, messages }), this.turn.recording);
   }
 
-  withFreshThinking(messages: MessageList, count = this.freshCount): MessageList {
-    if (count === undefined) return messages;
+  withFreshThinking(messages: MessageList): MessageList {
+    const count = this.freshCount;
+    if (count === undefined || this.resumed !== undefined) return messages;
     return this.call.protocol.withFreshThinking?.(messages, count) ?? messages;
   }
 }

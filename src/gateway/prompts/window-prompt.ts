@@ -55,13 +55,15 @@ export class WindowPrompt extends Prompt {
     const { protocol, body } = this.call;
     const { fields, messages } = protocol.withWindow(body, window);
     body.replace({ fields, messages: this.withFreshThinking(messages), isCut: window.fields.cut });
+    const { version, token_budget: budget } = window.fields;
+    this.source = { window: { version, budget } };
     this.#fields = window.fields;
     const kept = window.messages.length;
     this.record = {
       differs: { sent: sent ?? kept, kept },
       ...(sent !== null && { held: this.checksumsOf(window.messages) }),
     };
-    this.version = sent === null ? window.fields.version : null;
+    this.version = sent === null ? version : null;
     this.tokens = Math.max(1, window.fields.used_tokens);
   }
 

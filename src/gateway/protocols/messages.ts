@@ -35,6 +35,10 @@ export const messages: Protocol = {
   messagesOf(request) {
     const parts = promptBlocks(request.fields['system']).map(withoutMarks);
     const prompt = parts.length === 0 ? [] : [{ role: 'system', parts }];
+    // A thread resumes its paused turn without a message.
+    const continuesThread = asObject(request.fields['thread'])['type'] === 'continue';
+    if (continuesThread && request.messages.length === 0 && !('messages' in request.fields))
+      return prompt;
     return messagesWithRoles(request, sentMessageOf, prompt);
   },
   stateOf: () => ({ previous: null, conversation: null, isKept: false }),
@@ -66,6 +70,14 @@ export const messages: Protocol = {
   },
   validCut,
   withFreshThinking,
+  isPaused: ({ stop_reason }) => stop_reason === 'pause_turn',
+  resumeTokenIn(members) {
+    const { resumption, fallback_credit_token: credit } = asObject(
+      members['stop_details'] ?? members,
+    );
+    const token = asObject(resumption)['token'] ?? asObject(credit)['token'] ?? credit;
+    return typeof token === 'string' ? token : undefined;
+  },
 
   namesContext: false,
   ownOf: () => ({}),

@@ -108,6 +108,10 @@ export interface Protocol extends Vendor {
   validCut?(choice: Choice, request: RequestParts): MessageList;
   /** Leaves only the newest `count` answers their thinking. Absent if thinking is not bound to the messages before it. */
   withFreshThinking?(messages: MessageList, count: number): MessageList;
+  /** Whether the provider has paused the turn, and wants this response back as it is. */
+  isPaused?(response: JsonObject): boolean;
+  /** The token, in a response or a request, that continues a turn only with unchanged messages. */
+  resumeTokenIn?(members: JsonObject): string | undefined;
 
   /** A response names its context from its first event on. */
   readonly namesContext: boolean;

@@ -1,4 +1,5 @@
 /** The attempts of one turn: prepares another after a refusal, and learns the model's size from the last. */
+import { nullOn } from '../../base/errors.ts';
 import { reasonOf } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { pause, within } from '../../base/pause.ts';
@@ -6,10 +7,11 @@ import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
 import type { Refusal, SizeKey, TooLong } from '../../models/index.ts';
 import { budgetWithin, sizeKeyOf } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
-import type { PromptFacts } from '../end/receipt.ts';
+import type { PromptFacts, Recipe } from '../end/receipt.ts';
 import { Omissions } from '../omit/omissions.ts';
 import type { GatewayParts } from '../parts.ts';
 import { OwnPrompt } from '../prompts/own-prompt.ts';
+import { pauseKey } from '../prompts/paused-turns.ts';
 import type { Prompt } from '../prompts/prompt.ts';
 import { WindowPrompt } from '../prompts/window-prompt.ts';
 import { settingsFor } from '../plan/settings.ts';
@@ -22,6 +24,14 @@ const SHARES_MAX = [1, 0.9];
 /** The pauses after refusals of a crowded server. Each is up to twice as long, to spread the callers. */
 const CROWDED_MS = [250, 500, 1000, 2000, 4000];
 const REFIT_WAIT_MS = 1000;
+
+/** For `catch`: a past window cannot be read after an erasure. */
+const nullIfWindowGone = nullOn(
+  'invalid_request',
+  'context_not_found',
+  'context_purged',
+  'context_tombstoned',
+);
 
 export class Attempts {
   readonly prompt: Prompt;
@@ -58,9 +68,34 @@ export class Attempts {
     return this.omissions.isActive ? null : this.prompt.version;
   }
 
+  /** Chooses the messages of the first attempt. Throws ApiError. */
+  async prepare(): Promise<void> {
+    const { paused } = this.#turn;
+    if (paused !== undefined) await this.prompt.resume(paused).catch(nullIfWindowGone);
+    if (this.prompt.resumed === undefined) await this.prompt.prepare();
+  }
+
   /** The members that the attempts add to the receipt of this response. Call it once. */
   finish(response: JsonObject): PromptFacts {
-    return { ...this.prompt.facts(), ...this.omissions.finish(response) };
+    const recipe = this.#notePause(response);
+    return {
+      ...this.prompt.facts(),
+      ...this.omissions.finish(response),
+      ...(recipe && { recipe }),
+    };
+  }
+
+  /** Records the recipe of a paused turn. A receipt gets only that of its own context. */
+  #notePause(response: JsonObject): Recipe | undefined {
+    const { protocol } = this.#call;
+    const token = protocol.resumeTokenIn?.(response);
+    if (token === undefined && !protocol.isPaused?.(response)) return undefined;
+    const { resumed } = this.prompt;
+    const recipe = resumed?.recipe ?? { ...this.prompt.recipe, leftOut: this.omissions.positions };
+    const { context } = (resumed ?? this.#turn.own ?? this.#turn).conversation;
+    if (token !== undefined)
+      this.#parts.pauses.keep(pauseKey(this.#call, token), { recipe, context });
+    return context === this.#turn.conversation.context ? recipe : undefined;
   }
 
   /** Prepares another attempt. False if none can help or the store fails: the program gets the refusal. */
@@ -71,6 +106,11 @@ export class Attempts {
   }
 
   async #remedy(refusal: Refusal, signal: AbortSignal): Promise<boolean> {
+    if (this.prompt.resumed !== undefined && refusal.kind !== 'crowded') {
+      // The other remedies change the messages, which a token forbids.
+      if (this.#call.protocol.resumeTokenIn?.(this.#call.body.fields) !== undefined) return false;
+      this.prompt.resumed = undefined;
+    }
     if (refusal.kind === 'content') return this.omissions.afterRefusal(refusal);
     if (refusal.kind === 'tooLong') return this.#shorten(refusal).catch(this.#warn);
     if (refusal.kind === 'staleThinking') return this.prompt.dropThinking();

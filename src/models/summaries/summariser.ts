@@ -4,8 +4,9 @@
  * An answer that is cut off, or loses much of the last summary, is asked for again. In the end the
  * last summary gets excerpts of the new messages. For calls without an answer, see summary-attempts.ts.
  */
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullOn } from '../../base/errors.ts';
 import { LruCache } from '../../base/lru-cache.ts';
+import { UNSUMMARISED_REACH, unsummarisedIn } from '../../messages/unsummarised.ts';
 import type { ContextConfig } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
 import type { AppUpstreams } from '../app-upstreams.ts';
@@ -75,7 +76,7 @@ export class Summariser {
     const read = (tokens: number) =>
       store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
     const start = await read(START_TOKENS);
-    if (start === null) {
+    if (start === null || (await this.#cannotBeSent(context))) {
       this.#attempts.delete(context);
       return false;
     }
@@ -104,6 +105,16 @@ export class Summariser {
       throw error;
     }
     return true;
+  }
+
+  /** Whether the gateway's last call says that its program's requests take no summary. */
+  async #cannotBeSent(context: string, limit = UNSUMMARISED_REACH): Promise<boolean> {
+    const range = { toSeq: Number.MAX_SAFE_INTEGER, limit, files: 'links' } as const;
+    const page = await this.#options.store.typed
+      .tail(context, range, { freshness: 'linearizable', client: CLIENT })
+      .catch(nullOn('payload_too_large', 'archive_unavailable', 'context_lost'));
+    if (page === null) return limit > 1 && this.#cannotBeSent(context, 1);
+    return unsummarisedIn(page.messages) !== undefined;
   }
 
   /** Null if no upstream serves the context. FASTPACA_SUMMARY_MODEL is a model of the node's own. */

@@ -61,6 +61,7 @@ function summariser(replies: object[], changes: Partial<Piece> = {}, models = ['
       write: async () => false,
       end: async () => ({ wasLost: seen.ends++ < 0 }),
     }),
+    typed: { tail: async () => ({ messages: [] }) },
     summaries: {
       async piece(_id: string, { tokens }: { tokens: number }) {
         if (tokens > 16) seen.sizes.push(tokens);

@@ -1,0 +1,69 @@
+/** Builds the cut of a program's own history that imitates one window. The same input gives the same cut. */
+import { stringFrom } from '../../base/json.ts';
+import { dialectOf } from '../../messages/dialects.ts';
+import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import { SUMMARY_PREFIX } from '../../reads/index.ts';
+import type { CutRules } from '../end/receipt.ts';
+import { itemKeysOf } from '../plan/history.ts';
+import { isSystem, promptOf } from '../plan/log-changes.ts';
+import type { Protocol, Window } from '../protocols/protocol.ts';
+import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
+
+interface Input extends CutRules {
+  readonly protocol: Protocol;
+  readonly body: RequestParts;
+  /** The messages of `body`, parsed. */
+  readonly request: readonly ItemMessage[];
+  readonly freshCount: number | undefined;
+}
+
+export interface OwnCut {
+  readonly messages: MessageList;
+  /** The request's messages among them. */
+  readonly own: readonly ItemMessage[];
+  readonly freshCount: number;
+  readonly equalsWindow: boolean;
+  readonly hasSummary: boolean;
+}
+
+export function cutByWindow({ fields, messages: list }: Window, input: Input): OwnCut {
+  const { protocol, body, request, budget, isExact, takesSummary } = input;
+  const shown = list.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages: list });
+  const alternates = dialectOf('', fields.dialect).alternates === true;
+  const chosen = new Set(chooseMessages(request, shown, { isExact, alternates, budget }));
+  // A system prompt that is a member of its own counts as a message.
+  const first = request.length - body.messages.length;
+  const places = body.messages.map((message, i) => (chosen.has(first + i) ? [message] : []));
+  const dropped = body.messages.filter((_, i) => !chosen.has(first + i));
+  let freshCount = input.freshCount ?? request.length;
+
+  const mayAdd = dropped.length > 0 && !alternates && !request.some(isCompaction);
+  // The passages of another history may have what the program has left out.
+  const content = mayAdd && isExact ? fields.recalled?.text : undefined;
+  if (content) {
+    const question = request.findLastIndex(isQuestion);
+    places[question - first]?.unshift(WireMessage.of({ role: 'user', content }));
+    // The thinking of earlier turns has followed other passages.
+    freshCount = Math.min(freshCount, request.slice(question).filter(isAnswer).length);
+  }
+  const summaryAt = mayAdd && takesSummary ? shown.findIndex(isSummary) : -1;
+  if (list[summaryAt]) places[promptOf(request).length - first]?.unshift(list[summaryAt]);
+
+  const kept = protocol.withFreshThinking?.(places.flat(), freshCount) ?? places.flat();
+  const messages = protocol.validCut?.({ kept, dropped }, body) ?? kept;
+  const isRecalled = ({ parts }: ItemMessage) => content && parts[0]?.['text'] === content;
+  const rest = shown.filter((message, i) => i !== summaryAt && !isRecalled(message));
+  const own = request.filter((_, i) => chosen.has(i));
+  const equalsWindow = isExact && keysOf(own) === keysOf(rest);
+  return { messages, own, freshCount, equalsWindow, hasSummary: summaryAt !== -1 };
+}
+
+function isSummary({ parts: [part] }: ItemMessage): boolean {
+  return stringFrom(part?.['text']).startsWith(SUMMARY_PREFIX);
+}
+
+/** A window of the Responses API has its system prompt elsewhere. */
+function keysOf(messages: readonly ItemMessage[]): string {
+  return JSON.stringify(itemKeysOf(messages.filter((message) => !isSystem(message))));
+}

@@ -1,0 +1,92 @@
+/**
+ * Paused turns. A provider takes the token that continues a turn only with the messages that it got
+ * before. So an answer with a token records how its prompt was made, and the request with that token
+ * gets the same prompt again, from the window of that time:
+ *
+ *   paused    Q1 A1 Q2 A2 Q3        is cut to   Q2 A2 Q3
+ *   resumed   Q1 A1 Q2 A2 Q3 A3…    is cut to   Q2 A2 Q3 A3…   even above the budget
+ *
+ * The record is in the answer's receipt. The node also caches it, because an answer without content
+ * is not stored. It has no text.
+ */
+import { hash } from 'node:crypto';
+import type { RequestParts } from '../../ingest/index.ts';
+import type { ModelCall } from '../call.ts';
+import { receiptOf, recipeIn, type Recipe } from '../end/receipt.ts';
+import type { PlannedTurn } from '../find/finding.ts';
+import { StoredConversation } from '../find/stored-conversation.ts';
+import type { RunningCall } from '../parts.ts';
+import { withoutPrefill } from '../protocols/contents.ts';
+import { cutByWindow } from './cut-by-window.ts';
+import { isAnswer } from './cut-request.ts';
+
+export interface PausedTurn {
+  readonly recipe: Recipe;
+  /** The conversation of the recipe's window. */
+  readonly conversation: StoredConversation;
+}
+
+/** The key of a pause in the node's cache. A token finds only conversations that the call could find. */
+export function pauseKey({ destination }: ModelCall, token: string): string {
+  const scope = destination.kind === 'sought' ? destination.app.scope : destination.context;
+  return hash('sha256', JSON.stringify([destination.kind, scope, token]));
+}
+
+/** The turn that the call resumes; undefined if it resumes none, or an unknown one. */
+export function pausedTurnOf(
+  { parts, call }: Pick<RunningCall, 'parts' | 'call'>,
+  planned: PlannedTurn,
+): PausedTurn | undefined {
+  const { protocol, body, client } = call;
+  const token = protocol.resumeTokenIn?.(body.fields);
+  const { conversation, log } = planned;
+  if (protocol.isPaused === undefined || withoutPrefill(body.messages).length === 0)
+    return undefined;
+  if (token === undefined) return pausedWithoutToken(call, planned);
+  const cached = parts.pauses.get(pauseKey(call, token));
+  if (cached !== undefined) {
+    const { recipe, context } = cached;
+    return { recipe, conversation: new StoredConversation(parts.store, context, client) };
+  }
+  const paused = log.messages
+    .map(receiptOf)
+    .findLast((receipt) => receipt && protocol.resumeTokenIn?.(receipt.head) === token);
+  const recipe = recipeIn(paused);
+  return recipe && { recipe, conversation };
+}
+
+/** Such a turn goes on when its answer comes back alone. Its thinking is bound to the paused prompt. */
+function pausedWithoutToken(
+  { protocol, body }: ModelCall,
+  { conversation, log, plan }: PlannedTurn,
+) {
+  const receipt = receiptOf(log.messages.at(-1));
+  const recipe = receipt && protocol.isPaused?.(receipt.head) ? recipeIn(receipt) : undefined;
+  if (recipe === undefined || plan.edits.length > 0) return undefined;
+  const asked = withoutPrefill(body.messages).length;
+  if (asked === body.messages.length || asked > recipe.count) return undefined;
+  const removed = log.messages.filter(({ seq }) => seq > (plan.rewindTo ?? seq));
+  return [...removed, ...plan.messages].every(isAnswer) ? { recipe, conversation } : undefined;
+}
+
+/** The paused prompt without the beginning of its answer. Throws ApiError. */
+export async function pausedPrompt(
+  { protocol, body: resuming }: ModelCall,
+  { recipe, conversation }: PausedTurn,
+): Promise<RequestParts & { readonly isCut: boolean }> {
+  const { count, freshCount, window: place, cut } = recipe;
+  const body = { fields: resuming.fields, messages: resuming.messages.slice(0, count) };
+  const read = async () => {
+    if (place === undefined) return { fields: {}, messages: body.messages, isCut: false };
+    const window = await conversation.window(protocol.format, place.budget, place.version);
+    if (cut === undefined)
+      return { ...protocol.withWindow(body, window), isCut: window.fields.cut === true };
+    const request = protocol.messagesOf(body);
+    const { messages } = cutByWindow(window, { ...cut, protocol, body, request, freshCount });
+    return { fields: {}, messages, isCut: true };
+  };
+  const { messages, ...rest } = await read();
+  const fresh =
+    freshCount === undefined ? null : protocol.withFreshThinking?.(messages, freshCount);
+  return { ...rest, messages: withoutPrefill(fresh ?? messages) };
+}

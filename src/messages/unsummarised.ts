@@ -1,0 +1,37 @@
+/**
+ * The reason why a program's requests can take no summary. The gateway writes it, the job of
+ * summaries writes none while it stands, and the command line and the console show it.
+ */
+import { isObject, type JsonObject } from '../base/json.ts';
+
+/** A question has the reason under this key, because its summary may be due before its answer's receipt exists. */
+export const UNSUMMARISED = 'fastpaca_unsummarised';
+/** The newest messages that are searched. Others may have been appended since the last call. */
+export const UNSUMMARISED_REACH = 16;
+
+export const UNSUMMARISED_REASONS = {
+  changed: 'the program has dropped or changed earlier messages, which a summary could bring back',
+  short: "the program's requests are well within the budget",
+  uncut: 'the program\'s budget is "none", so no request is cut',
+  alternates: "the model's chat template has no place for one",
+  compacted: 'the provider compacts this conversation',
+} as const;
+
+export type Unsummarised = keyof typeof UNSUMMARISED_REASONS;
+
+/** The reason that the newest call among a log's last messages gives, if any. */
+export function unsummarisedIn(
+  messages: readonly { readonly metadata?: JsonObject | undefined }[],
+): Unsummarised | undefined {
+  let reason: unknown;
+  for (const { metadata = {} } of messages.slice(-UNSUMMARISED_REACH)) {
+    const receipt = metadata['fastpaca_answer'];
+    reason = isObject(receipt) ? receipt['unsummarised'] : (metadata[UNSUMMARISED] ?? reason);
+  }
+  return isReason(reason) ? reason : undefined;
+}
+
+/** Any client can write metadata. */
+function isReason(value: unknown): value is Unsummarised {
+  return typeof value === 'string' && Object.hasOwn(UNSUMMARISED_REASONS, value);
+}

@@ -1,0 +1,106 @@
+/** Summaries for programs that keep their history: each is either sent, or not written. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { summaryOf } from '../../../cli/src/diagnostics/why-text.ts';
+import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
+import { createClient } from '../../../sdk/src/index.ts';
+import { Summariser } from '../../../src/models/summaries/summariser.ts';
+import { Upstream } from '../../../src/models/upstream.ts';
+import { say, startModel, type Seen } from '../../support/model/index.ts';
+import { user } from '../calls/setup.ts';
+import { assistant, startApps, system, telling, type Message } from './setup.ts';
+
+const { model, node, url, post, contextsOf } = await startApps();
+const writer = await startModel();
+const upstream = new Upstream({ url: writer.url, key: null, timeoutMs: 60_000 });
+const summariser = new Summariser({
+  store: node.store,
+  upstreams: [upstream],
+  model: 'gpt-4o',
+  metrics: { modelCalled() {} },
+  unbilled: { add() {}, async write() {} },
+  logger: { warn() {} },
+});
+after(() => upstream.close());
+writer.next.push(function write(seen) {
+  writer.next.push(write);
+  say(seen, 'The gist.', { tokens: undefined });
+});
+
+const passages = (n: number) => `Passage ${n}: ${'larch '.repeat(150)}`;
+const wrapped = (question: string, n: number) => [user(`${passages(n)}\n${question}`)];
+
+interface Program {
+  readonly ask?: (question: string, n: number) => Message[];
+  readonly prompt?: (n: number) => string;
+  /** Changes the history before the tenth turn. */
+  readonly change?: (history: Message[]) => Message[];
+  readonly modelName?: string;
+  readonly words?: number;
+}
+
+/** Counts the summaries that were paid and sent from the tenth turn on. The job runs while the model works. */
+async function play(app: string, program: Program) {
+  const { ask = (question) => [user(question)], modelName = 'gpt-4o', words = 150 } = program;
+  const headers = { 'fastpaca-budget': '1500', 'fastpaca-policy': 'summary' };
+  let history: Message[] = [];
+  let sent = 0;
+  let id = '';
+  for (let n = 1; n <= 18; n++) {
+    if (n === 10) {
+      history = program.change?.(history) ?? history;
+      writer.seen.length = 0;
+    }
+    const question = `Step ${n}? Secret ${n}.`;
+    const messages = [system(program.prompt?.(n) ?? 'S'), ...history, ...ask(question, n)];
+    const arrived = new Promise<Seen>((resolve) => model.next.push(resolve));
+    const response = post(app, { model: modelName, messages }, headers);
+    const seen = await arrived;
+    if (n >= 10 && seen.text.includes('The gist.')) sent++;
+    await summarise(id);
+    const answer = telling(`A${n}${' word'.repeat(words)}`);
+    say(seen, answer, { tokens: undefined });
+    id = (await response).headers.get('fastpaca-context') ?? '';
+    await summarise(id);
+    history.push(user(question), assistant(answer));
+  }
+  assert.equal((await contextsOf(app)).length, 1);
+  const trace = await tracePhrase(createClient({ baseUrl: url }), { id, phrase: 'Secret 2.' });
+  return { paid: writer.seen.length, sent, why: summaryOf(trace).join(' ') };
+}
+
+async function summarise(id: string): Promise<void> {
+  for (let isDue = id !== ''; isDue;) isDue = await summariser.step(id, '');
+}
+
+const RETRIEVING: Record<string, Program> = {
+  question: { ask: wrapped },
+  message: { ask: (question, n) => [system(passages(n)), user(question)] },
+  prompt: { prompt: passages },
+};
+
+for (const [name, program] of Object.entries(RETRIEVING)) {
+  test(`a program with passages in its ${name} gets summaries`, async () => {
+    const { sent, paid, why } = await play(name, program);
+    assert.equal(sent, 9);
+    assert.ok(paid < sent);
+    assert.doesNotMatch(why, /No summary/);
+  });
+}
+
+const UNSUMMARISED: Record<string, [Program, RegExp]> = {
+  dropped: [{ change: (history) => history.toSpliced(2, 2) }, /dropped or changed/],
+  retrieving: [{ ask: wrapped, change: (history) => history.toSpliced(-4, 2) }, /dropped/],
+  shortened: [{ ask: wrapped, change: (history) => history.with(2, user('Step 2?')) }, /changed/],
+  reworded: [{ change: (history) => history.with(-2, user('Another question')) }, /changed/],
+  small: [{ ask: wrapped, words: 0 }, /within the budget/],
+  gemma: [{ modelName: 'gemma-3' }, /chat template/],
+};
+
+for (const [name, [program, reason]] of Object.entries(UNSUMMARISED)) {
+  test(`a summary that cannot be sent is not written, and why says so (${name})`, async () => {
+    const { why, ...counts } = await play(name, program);
+    assert.deepEqual(counts, { paid: 0, sent: 0 });
+    assert.match(why, reason);
+  });
+}
