@@ -107,7 +107,8 @@ rule("a summary stands for an agent's task", async (chat) => {
 
   const gets = async (...steps: number[]) => {
     const next = `Step ${5 + steps.length} of ${chat.name}`;
-    await chat.ask([...texts, ...steps.flatMap(step)], next, budget);
+    const answer = await chat.ask([...texts, ...steps.flatMap(step)], next, budget);
+    assert.ok(!answer.headers.has('fastpaca-warning'));
     return gateway.model.seen.at(-1)?.text ?? '';
   };
   const got = await gets(5);
@@ -119,7 +120,9 @@ rule("a summary stands for an agent's task", async (chat) => {
   await chat.send([...texts, ...[5, 6].flatMap(step)], fail, budget);
   assert.deepEqual(namesIn(await gets(5, 6)), ['OUT-5', 'OUT-6']);
   // These push out messages that the summary does not cover.
-  assert.deepEqual(tasksIn(await gets(5, 6, 7, 8, 9, 10, 11, 12)), ['TASK-1']);
+  const later = [5, 6, 7, 8, 9, 10, 11, 12].flatMap(step);
+  const warned = await chat.ask([...texts, ...later], 'Done', budget);
+  assert.ok(warned.headers.has('fastpaca-warning'));
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
