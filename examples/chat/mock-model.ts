@@ -7,8 +7,8 @@ export const mockModel = new MockLanguageModelV4({
     const question = typeof last?.content === 'string' ? last.content : (last?.content ?? []).map((part) => (part.type === 'text' ? part.text : `[${part.type}]`)).join(' ');
     // Only the request for a summary has instructions. The mock repeats the quotes of its answers.
     const words = prompt[0]?.role === 'system'
-      ? [`The user said ${question.match(/“.*?”/g)?.filter((quote, i, all) => all.indexOf(quote) === i).map((quote) => quote.replace(/^(.{30}).+”/, '$1”')).join(', ')}.`]
-      : `You said: “${question.slice(0, 200)}”. I was sent ${prompt.length} messages. This is a mock: it writes slowly, so that you can reload the page, stop me, or open another tab while I write. Set OPENAI_BASE_URL to talk to a real one.`.split(/(?<= )/);
+      ? [`The user said ${question.match(/“.*?”/g)?.filter((quote, i, all) => all.indexOf(quote) === i).map((quote) => quote.replace(/^(.{30}).+”/u, '$1”')).join(', ')}.`]
+      : `You said: “${[...question].slice(0, 200).join('')}”. I was sent ${prompt.length} messages. This is a mock: it writes slowly, so that you can reload the page, stop me, or open another tab while I write. Set OPENAI_BASE_URL to talk to a real one.`.split(/(?<= )/);
     const usage = { inputTokens: { total: undefined, noCache: undefined, cacheRead: undefined, cacheWrite: undefined }, outputTokens: { total: undefined, text: undefined, reasoning: undefined } };
     return {
       stream: simulateReadableStream({

@@ -30,7 +30,7 @@ const routes: Readonly<Record<string, Handler>> = {
   /** The request of useChat: a question, an edit or a regeneration. */
   'POST /api/chat': async (_, body) => {
     const { id, messages, ...request } = body as ChatRequest & { id: string; messages: UIMessage[] };
-    const title = textOf(messages[0]?.parts ?? []).slice(0, 80);
+    const title = [...textOf(messages[0]?.parts ?? [])].slice(0, 80).join('');
     return answerChat(id, messages, request, {
       settings: { budget, policy: { strategy: 'summary' }, metadata: { user_id: USER, title } },
       // A store with an upstream writes the summaries itself, and needs no such call.

@@ -64,7 +64,10 @@ export function preview(parts: readonly NewPart[]): readonly NewPart[] {
       if (typeof value === 'string' && value.length > length) {
         const isKept =
           fileBytes + value.length <= PREVIEW_BYTES_MAX - BYTES_MAX && isFile(field, value);
-        if (!isKept) return `${value.slice(0, length)} [${value.length - length} more characters]`;
+        if (!isKept) {
+          const head = value.slice(0, length).replace(/[\ud800-\udbff]$/, '');
+          return `${head} [${value.length - head.length} more characters]`;
+        }
         fileBytes += value.length;
       }
       if (typeof value !== 'object' || value === null) return value;
