@@ -189,12 +189,14 @@ export class Backlog {
     for (let key = 0, end = 1; key < end; ) {
       const state = this.stateOf(context);
       const rows = this.node.rowsOf(context);
-      // It had its facts before it became cold.
-      if (state === undefined || isCold(rows.header(context))) return;
+      if (state === undefined) return;
+      const slice = { context, state, messages: [], removed: [], compactions: [], next: null };
+      // The archive had its calls before it became cold.
+      if (isCold(rows.header(context))) return yield slice;
       const calls = callsFrom(rows, context, key);
       key = calls.ack.upto;
       end = rows.header(context)?.costKeys?.end ?? 0;
-      yield { context, state, messages: [], removed: [], compactions: [], calls: withPrices(calls, await this.node.prices()), next: null };
+      yield { ...slice, calls: withPrices(calls, await this.node.prices()) };
     }
   }
 

@@ -22,6 +22,7 @@ export type { NewImage } from './images/writer.ts';
 export type { LossKeeper } from './repair/loss-keeper.ts';
 export { parseDatabase, postgresVariables } from './database-url.ts';
 export { ArchiveSetupError, errorText, publicText } from './postgres.ts';
+export { storable } from './facts/storable.ts';
 export { archivedIds } from './repair/surplus.ts';
 export type { SurplusNode } from './repair/surplus-rows.ts';
 export { NO_FINDINGS, sumOf, surveyLosses, surveySurplus, withTables, type Findings } from './repair/survey.ts';

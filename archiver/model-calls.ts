@@ -14,8 +14,9 @@ import {
   type ModelCall,
   type Rows,
 } from '../src/contexts/records/index.ts';
-import { fromExcluded, storableText } from './parameters.ts';
+import { fromExcluded } from './parameters.ts';
 import type { Queryable } from './postgres.ts';
+import { storableText } from './facts/storable.ts';
 
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;

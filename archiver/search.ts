@@ -14,6 +14,7 @@ import type { ArchiveOptions } from './options.ts';
 import { StaleProof } from './positions/ports.ts';
 import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText, type Queryable } from './postgres.ts';
 import { sqlScopeOf, type SearchScope, type SqlScope } from './search-scope.ts';
+import { storable } from './facts/storable.ts';
 
 /** Characters of a message that are indexed. */
 const TEXT_MAX = 20_000;
@@ -333,7 +334,7 @@ export class ArchiveSearch {
       const isCommon = isFiltered && !isSmall && (await this.pool.query(IS_COMMON, [phrases])).rows.length > 0;
       const plans = plansFor(metadata.some(([key]) => key === APP_FIELD) ? HAS_FIELD_OR_APP : HAS_FIELD, scope);
       const planned = isCommon ? plans.byContexts : plans.byWords;
-      const { rows } = await this.pool.query<ArchivedHit>(isSmall ? plans.inScope : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, scope.value, range?.since ?? null, range?.until ?? null]);
+      const { rows } = await this.pool.query<ArchivedHit>(isSmall ? plans.inScope : planned, [phrases, metadata.map(([key]) => storable(key)), metadata.map(([, value]) => storable(value)), ...position, limit, scope.value, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
       return { hits: rows, isUpToDate };
     } catch (error) {

@@ -12,15 +12,16 @@ import { insertLabels, labelRow } from './facts/labels.ts';
 import { factColumns, insertTools, messageFacts } from './facts/messages.ts';
 import { WRITES_FACTS } from './facts/schema.ts';
 import { callRow, insertCalls } from './model-calls.ts';
-import { bytesArray, columnsOf, int8Array, isJsonbPrintable, isJsonbText, storableText, textOfLiteral } from './parameters.ts';
+import { bytesArray, columnsOf, int8Array } from './parameters.ts';
 import { BY_INDEX, errorText, isDataError, type Queryable } from './postgres.ts';
 import { deleteFormerRows } from './repair/remains.ts';
 import { LIST_UNINDEXED } from './search.ts';
+import { storable, storableJson, textOfLiteral } from './facts/storable.ts';
 
 export interface BatchResult {
   rowsInserted: number;
   bytesInserted: number;
-  /** Messages without `parts` or `metadata`, which jsonb cannot hold. */
+  /** Messages without `parts` or `metadata`, which exceed a limit of the server, such as its stack. */
   jsonRefused: number;
   /** Contexts that the archive does not hold as sent, with the reason. They must not be acknowledged. */
   readonly rejected: Map<string, string>;
@@ -220,12 +221,12 @@ function messageColumns(slices: readonly ContextSlice[], withJson: boolean) {
     rows.texts(({ metadata }) => metadata),
     rows.bytes(({ message }) => message.rowHead),
   ];
-  const authors = rows.texts(({ message }) => (message.author === '' ? null : Buffer.from(storableText(message.author) ?? '')));
+  const authors = rows.texts(({ message }) => (message.author === '' ? null : Buffer.from(storable(message.author))));
   return { columns, authors, count: all.length, refused: all.filter(({ parts, metadata }) => parts === null || metadata === null).length };
 }
 
 function jsonb(text: Uint8Array, isWanted: boolean): Uint8Array | null {
-  return isWanted && isJsonbText(text) && isJsonbPrintable(text) ? text : null;
+  return isWanted ? storableJson(text) : null;
 }
 
 function contextColumns(slices: readonly ContextSlice[], withJson: boolean): (Buffer | number[])[] {
@@ -239,7 +240,7 @@ function contextColumns(slices: readonly ContextSlice[], withJson: boolean): (Bu
     rows.integers(({ state }) => state.tokenBudget),
     slices.map(({ state }) => state.triggerRatio),
     rows.texts(({ state }) => jsonb(Buffer.from(state.policyText), withJson)),
-    rows.texts(({ state }) => (state.model === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(state.model))))),
+    rows.texts(({ state }) => (state.model === '' ? null : Buffer.from(storable(state.model)))),
     rows.texts(({ state }) => jsonb(state.metadataText, withJson)),
     rows.integers(({ state }) => state.windowTokens),
     rows.integers(({ state }) => state.createdAt),

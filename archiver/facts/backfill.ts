@@ -2,7 +2,8 @@
  * Adds the facts of what earlier releases have archived, or still archive during an upgrade. The
  * flush loop calls `step` in its pauses. All progress is in Postgres, and each step may be repeated.
  *
- *   1. list the contexts from before the migration in `fastpaca_unfilled`
+ *   1. list the contexts from before the migration in `fastpaca_unfilled`, and the rows of
+ *      null-columns.ts once no node can write more of them
  *   2. fill those ranges of the list whose contexts this node leads
  *   3. switch the released views, once the list is empty. No release without facts can return:
  *      jobs wait for the format (src/cluster/format-gate.ts)
@@ -15,6 +16,7 @@ import { isBlocked, type Queryable } from '../postgres.ts';
 import { eraseCallsBefore } from '../model-calls.ts';
 import { writeBatch } from '../writer.ts';
 import { fillMessages, type UnfilledRange } from './fill-messages.ts';
+import { LIST_NULL_COLUMNS } from './null-columns.ts';
 import { SWITCH_VIEWS } from './views.ts';
 import { JOBS, slices } from '../../src/base/time-slices.ts';
 
@@ -27,12 +29,13 @@ const BATCH_CALLS = 5000;
 
 const PROGRESS = `
 SELECT listed_upto IS NOT NULL AS "isListing", has_old_views AS "hasOldViews",
-  (SELECT max(id)::float8 FROM fastpaca_unfilled) AS "lastId"
+  (SELECT max(id)::float8 FROM fastpaca_unfilled) AS "lastId", EXISTS (TABLE fastpaca_unchecked_rows) AS "hasUnchecked"
 FROM fastpaca_backfill`;
 
 interface Progress {
   readonly isListing: boolean;
   readonly hasOldViews: boolean;
+  readonly hasUnchecked: boolean;
   readonly lastId: number | null;
 }
 
@@ -67,7 +70,7 @@ interface Pass {
   readonly fills: (context: string) => Promise<boolean>;
 }
 
-type BackfillOptions = Pick<ArchiveOptions, 'backlog' | 'log'> & {
+type BackfillOptions = Pick<ArchiveOptions, 'backlog' | 'log' | 'hasOlderNodes'> & {
   readonly config: Pick<ArchiveOptions['config'], 'migrateOnBoot'>;
 };
 
@@ -86,11 +89,12 @@ export class Backfill {
     if (this.#pass !== null) return this.#fillNext(client, this.#pass);
     const [progress] = (await client.query<Progress>(PROGRESS)).rows;
     if (progress === undefined) return false;
-    const { isListing, hasOldViews, lastId } = progress;
+    const { isListing, hasOldViews, hasUnchecked, lastId } = progress;
     if (isListing) {
       await client.query(LIST);
       return true;
     }
+    if (hasUnchecked && (await this.#listNullColumns(client))) return true;
     if (lastId !== null) {
       this.#pass = { afterId: 0, lastId, fills: this.#options.backlog.fillShare() };
       return true;
@@ -98,6 +102,12 @@ export class Backfill {
     if (hasOldViews) await this.#switchViews(client);
     if (!hasOldViews && !this.#hasCheckedTenants) await this.#checkTenants(client);
     return false;
+  }
+
+  async #listNullColumns(client: Queryable): Promise<boolean> {
+    // An older node would also take rows off the list without filling their columns.
+    if (this.#options.hasOlderNodes?.() === true) return false;
+    return (await client.query(LIST_NULL_COLUMNS)).rows.length > 0;
   }
 
   async #fillNext(client: Queryable, pass: Pass): Promise<boolean> {
@@ -122,7 +132,7 @@ export class Backfill {
     return this.#pass !== null;
   }
 
-  /** Flushes the labels and calls again. */
+  /** Flushes the state, the labels and the calls again. */
   async #fillContexts(client: Queryable, contexts: ReadonlySet<string>): Promise<void> {
     const { backlog } = this.#options;
     const batch: ContextSlice[] = [];

@@ -3,6 +3,7 @@ import type { Queryable } from '../postgres.ts';
 import type { ForkOrigin } from '../../src/contexts/records/index.ts';
 import { columnsOf } from '../parameters.ts';
 import { factColumns, insertTools, messageFacts, type SourceMessage } from './messages.ts';
+import { fillColumns, LACKS_COLUMNS } from './null-columns.ts';
 
 /** Bodies in memory; one message may exceed it. */
 const PAGE_BYTES = 4 * 1024 * 1024;
@@ -24,10 +25,14 @@ SELECT array_agg(context_id) AS contexts, array_agg(seq) AS seqs FROM (
 
 const READ = `
 SELECT k.context, k.seq::float8, m.* FROM unnest($1::text[], $2::int8[]) AS k(context, seq), LATERAL (
-  SELECT body, row_head AS "rowHead", is_copy AS "wasCopy"
+  SELECT version::float8, body, row_head AS "rowHead", is_copy AS "wasCopy", ${LACKS_COLUMNS} AS "lacksColumns"
   FROM messages WHERE context_id = k.context AND seq = k.seq OFFSET 0) AS m`;
 
-type ReadRow = Omit<SourceMessage, 'origin'> & { readonly wasCopy: boolean };
+type ReadRow = Omit<SourceMessage, 'origin'> & {
+  readonly version: number;
+  readonly wasCopy: boolean;
+  readonly lacksColumns: boolean;
+};
 
 /**
  * A message with another head was edited or erased since it was read. Its writer has then written
@@ -59,6 +64,8 @@ export async function fillMessages(
   for (const { contexts, seqs } of pages.rows) {
     const origins = new Map([...new Set(contexts)].map((id) => [id, originOf(id)]));
     const { rows } = await client.query<ReadRow>(READ, [contexts, seqs]);
+    const lacking = rows.filter(({ lacksColumns }) => lacksColumns);
+    await fillColumns(client, lacking);
     const facts = await messageFacts(
       rows.map((row) => ({ ...row, origin: origins.get(row.context) })),
     );

@@ -11,7 +11,8 @@ import {
   type Labels,
 } from '../../src/contexts/records/index.ts';
 import type { ContextSlice } from '../backlog.ts';
-import { fromExcluded, storableText } from '../parameters.ts';
+import { fromExcluded } from '../parameters.ts';
+import { storableText } from './storable.ts';
 
 const CHANGING =
   'app, user_id, session_id, continues, incarnation, config_revision, version, branches';

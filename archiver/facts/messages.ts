@@ -20,7 +20,8 @@ import {
   type Link,
 } from '../../src/contexts/records/index.ts';
 import type { ArchivedMessage } from '../archived-rows.ts';
-import { int8Array, storableText } from '../parameters.ts';
+import { int8Array } from '../parameters.ts';
+import { storableText } from './storable.ts';
 
 const KINDS = { [PartRole.call]: 'call', [PartRole.result]: 'result', [PartRole.both]: 'both' };
 

@@ -3,7 +3,7 @@
  * erased text, or rows that the nodes do not know. A hit is confirmed if its context is the same
  * life and still matches the filters, and a read of it returns the same message.
  */
-import type { ArchivedHit, SearchQuery } from '../../archiver/index.ts';
+import { storable, type ArchivedHit, type SearchQuery } from '../../archiver/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Scanner } from './scan.ts';
@@ -53,13 +53,15 @@ async function isSameContext({ context, origin }: ArchivedHit, check: HitCheck):
   if (shown.incarnation !== origin.incarnation) return false;
   if (Date.parse(shown.created_at) !== origin.createdAt) return false;
   // The erasure of a person takes her id out of the metadata.
-  const fields = { ...shown.retained, ...shown.metadata };
-  return check.metadata.every(([key, value]) => hasText(fields[key], value));
+  const fields = Object.entries({ ...shown.retained, ...shown.metadata });
+  const archived = new Map(fields.map(([key, value]) => [storable(key), value]));
+  return check.metadata.every(([key, value]) => hasText(archived.get(storable(key)), value));
 }
 
 /** As in SQL, a filter matches only scalars. */
 function hasText(field: unknown, text: string): boolean {
-  return ['string', 'number', 'boolean'].includes(typeof field) && String(field) === text;
+  const isScalar = ['string', 'number', 'boolean'].includes(typeof field);
+  return isScalar && storable(String(field)) === storable(text);
 }
 
 async function isSameMessage(hit: ArchivedHit, { reads, client }: HitCheck): Promise<boolean> {

@@ -99,7 +99,7 @@ describe('the archive of three nodes', () => {
     assert.equal(written(), MESSAGES);
     for (const id of ids) await assertArchived(postgres.url, id, (hot.get(id) ?? []).map(digest));
     const [{ refused } = { refused: -1 }] = await postgres.query<{ refused: number }>('SELECT count(*)::int AS refused FROM messages WHERE parts IS NULL');
-    assert.equal(refused, CONTEXTS * ROUNDS, 'what jsonb cannot hold is archived by its bytes');
+    assert.equal(refused, 0, 'SQL has the parts of all messages');
   });
 
   test('pages, tails, exports and replays span archive and hot storage on every node, byte for byte', async () => {

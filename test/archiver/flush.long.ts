@@ -131,7 +131,7 @@ describe('flushing', () => {
     for (let count = 1; count <= 20; count++) fill(1, count, `n${count}`);
     const id = storedId('acme', 'most');
     source.create(id);
-    for (let i = 0; i < 22; i++) source.append(id, { partsText: i === 9 ? '["\\u0000"]' : '[]' });
+    for (let i = 0; i < 22; i++) source.append(id, { partsText: i === 9 ? '['.repeat(50_000) + ']'.repeat(50_000) : '[]' });
     source.stored(id).archivedSeq = 1;
     const { archive: counted, registry } = createMetrics();
     archive = await open({ flushIntervalMs: 3_600_000, batchSize: 1000 }, counted);
@@ -140,6 +140,18 @@ describe('flushing', () => {
     const text = (await registry.metrics()).replaceAll('{tenant="acme",context_id="most"}', '');
     for (const line of ['lag 21', 'tail_size 22', 'llm_token_count 154', 'json_refused_total 1', 'flush_duration_ms_count 1']) assert.match(text, new RegExp(`^fastpaca_archive_${line}$`, 'm'));
     assert.deepEqual([text.includes('"n1-0"'), text.includes('"n2-0"')], [false, true]);
+  });
+
+  test('a new archive answers a search at once, and an empty database in its place does not', async () => {
+    const search = async (name: string) => {
+      await server.query(`CREATE DATABASE ${name}`);
+      const opened = await start({ postgresUrl: server.url.replace(/postgres$/, name) });
+      return opened.search.find({ phrases: ['heron'], prefix: '', metadata: [], after: null, limit: 1 });
+    };
+    assert.deepEqual(await search('first'), []);
+    await until('confirmed', () => archive?.watch.mayWrite === true);
+    await archive?.close();
+    await assert.rejects(search('second'), { code: 'archive_unavailable' });
   });
 
   test('a database in another encoding, or without tables and MIGRATE_ON_BOOT, is unusable', async () => {

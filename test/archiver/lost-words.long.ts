@@ -91,6 +91,7 @@ test('the migration lists all messages only if words were lost before it', async
   const migrateAfter = async (change: string): Promise<void> => {
     await client.query(`DROP FUNCTION fastpaca_list_lost_words CASCADE;
       ALTER TABLE fastpaca_calls DROP author_seq CASCADE;
+      DROP TABLE fastpaca_unchecked_rows;
       DELETE FROM fastpaca_migrations WHERE version > 12; ${change}`);
     await prepareArchive(client, { migrate: true, clusterId: 'c' });
   };

@@ -107,7 +107,7 @@ async function archiverOf(release: string): Promise<Archiver> {
 /** The node restarts after every two steps, and `check` runs before each start. */
 async function fill(client: Client, { migrateOnBoot = true, check = async () => {} } = {}) {
   const options = { backlog: new MemoryBacklog(), log: new KeptLog(), config: { migrateOnBoot } };
-  const left = `SELECT FROM fastpaca_backfill WHERE listed_upto IS NOT NULL OR EXISTS (TABLE fastpaca_unfilled)`;
+  const left = `SELECT FROM fastpaca_backfill WHERE listed_upto IS NOT NULL OR EXISTS (TABLE fastpaca_unfilled) OR EXISTS (TABLE fastpaca_unchecked_rows)`;
   let rounds = 0;
   for (; (await client.query(left)).rows.length > 0; rounds++) {
     await check();

@@ -20,7 +20,7 @@ test('a change of the schema needs a new migration', () => {
       'b62fb15d',
       'e64205e2',
       'd543ea53',
-      '44f31abb',
+      '57c50850',
       '51edaa6d',
     ],
   );

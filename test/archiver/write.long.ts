@@ -205,10 +205,11 @@ describe('what Postgres refuses', () => {
       const neighbours = [conversation(`${id} before`, [{}, {}]).entry, conversation(`zz ${id}`, [{}, {}]).entry];
       const result = await writeBatch(client, [...neighbours, entry]);
       assert.equal(result.rowsInserted, 7);
-      assert.equal(result.jsonRefused, 1);
+      const isRefused = what.startsWith('nesting');
+      assert.equal(result.jsonRefused, Number(isRefused));
       assert.equal(result.rejected.size, 0);
       const rows = await database.query<{ seq: string; body: Buffer; parsed: boolean }>('SELECT seq, body, parts IS NOT NULL AND metadata IS NOT NULL AS parsed FROM messages WHERE context_id = $1 ORDER BY seq', [id]);
-      assert.deepEqual(rows.map(({ parsed }) => parsed), [true, false, true]);
+      assert.deepEqual(rows.map(({ parsed }) => parsed), [true, !isRefused, true]);
       for (const [i, { body }] of rows.entries()) assert.deepEqual(body, Buffer.from(source.stored(id).messages[i]?.body ?? []));
     });
   }
@@ -218,15 +219,15 @@ describe('what Postgres refuses', () => {
     assert.equal((await writeBatch(client, [conversation('doubles', [{ partsText }]).entry])).jsonRefused, 0);
   });
 
-  test('a role and an id that are no text are left NULL', async () => {
+  test('a role and an id that are no text get U+FFFD', async () => {
     const { entry } = conversation('odd role', [{ roleText: '"a\\u0000"', idText: '"\\ud800"' }]);
     assert.equal((await writeBatch(client, [entry])).rowsInserted, 1);
-    assert.deepEqual(await database.query(`SELECT role, id FROM messages WHERE context_id = 'odd role'`), [{ role: null, id: null }]);
+    assert.deepEqual(await database.query(`SELECT role, id FROM messages WHERE context_id = 'odd role'`), [{ role: 'a\ufffd', id: '\ufffd' }]);
   });
 
   test('a context whose metadata is refused keeps the jsonb of its messages', async () => {
     const source = new MemoryBacklog();
-    source.create('odd metadata', { metadataText: Buffer.from('{"n":1e131071}') });
+    source.create('odd metadata', { metadataText: Buffer.from(`{"n":${'['.repeat(50_000)}${']'.repeat(50_000)}}`) });
     for (let i = 0; i < 3; i++) source.append('odd metadata');
     assert.equal((await writeBatch(client, [sliceOf(source, 'odd metadata')])).rowsInserted, 3);
     const [row] = await database.query(`SELECT count(parts)::int AS parts, (SELECT metadata FROM contexts WHERE id = 'odd metadata') AS metadata FROM messages WHERE context_id = 'odd metadata'`);
