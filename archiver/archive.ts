@@ -229,6 +229,13 @@ export class Archive {
     const { fault, owner } = this.watch;
     if (owner === null) throw new ApiError('archive_unavailable', NOT_JOINED);
     if (fault !== null && fault !== 'behind') throw new ArchiveSetupError(FAULTS[fault]);
+    if (await this.#isNew(parts.cluster)) await this.store.claim(owner);
     return (await isUpToDate(owner, parts)) && fault === null;
+  }
+
+  /** A search may arrive before the keeper has created the tables of the cluster's first archive. */
+  async #isNew(cluster: UpToDateParts['cluster']): Promise<boolean> {
+    if (cluster.record() !== null) return false;
+    return (await this.watch.observe())?.verdict === 'unclaimed';
   }
 }
