@@ -1,13 +1,14 @@
 /** `fastpaca import` reads an odd layout right, or says what is odd. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import zlib from 'node:zlib';
 import { Spool } from '../../cli/src/files/spool.ts';
 import { createFormats, objectIn, readRecord, Refusal } from '../../cli/src/formats/index.ts';
 import { parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFiles } from '../../cli/src/import/read-files.ts';
-import { save } from './files-fixtures.ts';
+import { save, zip } from './files-fixtures.ts';
 import { SAMPLES } from './import-samples.ts';
 
 /** Each value is a file. They are passed in alphabetical order, as a shell does. */
@@ -142,4 +143,13 @@ test('an object with a member toString, in any field of any format, is read or r
       }
     }
   }
+});
+
+test('a zip file is read by a Node.js without zlib.crc32', async (t) => {
+  const path = save(zip({ 'conversations.json': JSON.stringify(MESSAGES) }), 'export.zip');
+  t.mock.property(zlib, 'crc32', undefined as never);
+  const plan = new Plan({}, new Spool(16_384));
+  t.after(() => plan.close());
+  await readFiles([path], plan, {});
+  assert.equal([...plan.conversations()].length, 1);
 });

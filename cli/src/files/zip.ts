@@ -79,14 +79,15 @@ async function readDirectory({ label, size, chunks }: Bytes) {
 }
 
 async function* readMember(zip: ZipFile, entry: Entry, label: string): AsyncGenerator<Buffer> {
-  // yauzl does not verify checksums.
+  // yauzl does not verify checksums, and zlib of Node.js 21 to 22.1 cannot compute them.
+  const verifies = typeof zlib.crc32 === 'function';
   let checksum = 0;
   try {
     for await (const chunk of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
-      checksum = zlib.crc32(chunk, checksum);
+      if (verifies) checksum = zlib.crc32(chunk, checksum);
       yield chunk;
     }
-    if (checksum !== entry.crc32) throw new Error('wrong checksum');
+    if (verifies && checksum !== entry.crc32) throw new Error('wrong checksum');
   } catch (error) {
     throw damaged(label, 'zip', error);
   }
