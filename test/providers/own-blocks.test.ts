@@ -150,3 +150,24 @@ test("the gateway tells recordings apart, and knows a block by the log's link to
       );
   }
 });
+
+test("a tool's data stays text in the layouts of frameworks and imports, and in an error", () => {
+  const data = [{ type: 'flight' }];
+  const named = { type: 'tool-result', toolCallId: 'c1', toolName: 'f' };
+  const failure = { type: 'tool_result', tool_use_id: 'c1', content: data, is_error: true };
+  const histories = [
+    step(CALL, { ...data[0], tool_call_id: 'c1' }),
+    step(CALL, { type: 'tool_result', tool_call_id: 'c1', content: data }),
+    step(CALL, { type: 'function_call_result', callId: 'c1', output: data }),
+    step(CALL, { ...named, output: { type: 'json', value: data } }),
+    step(CALL, { ...named, result: data }),
+    step({ ...USE, id: '' }, { type: 'tool_result', tool_use_id: '', content: data }),
+    step(USE, failure),
+  ];
+  for (const history of histories) {
+    for (const provider of ['anthropic', 'openai', 'openai-responses'] as const)
+      assert.match(stored([user(TEXT), ...history]).text({ provider }), /flight\\"/);
+  }
+  const failed = stored([user(TEXT), ...step(USE, failure)]);
+  assert.match(failed.text({ provider: 'anthropic' }), /"is_error":true/);
+});

@@ -104,6 +104,12 @@ function isAsStored(item: Content, part: StoredPart, hasBlock: boolean): boolean
   return hasSettings(part) && (hasBlock || hasTextSource(part.value));
 }
 
+/** Whether a result can be Anthropic's own, with more than text. Imports give others an empty id. */
+export function mayHaveBlocks({ kind, value }: StoredPart): boolean {
+  if (kind !== 'tool_result' || stringOf(value, 'tool_use_id') === '') return false;
+  return value['is_error'] !== true && value['status'] !== 'failed';
+}
+
 /** An image or a document whose source no other layout has, such as a list of blocks. */
 export function hasOtherSource(block: JsonObject): boolean {
   if (block['type'] !== 'document' && block['type'] !== 'image') return false;
