@@ -15,7 +15,7 @@ const WAYS = ['contexts', 'apps'].flatMap((kind) =>
     [false, true].map((stream) => ({ kind, path, member, stream })),
   ),
 );
-const KINDS = ['edit', 'remove', 'rewind', 'resend', 'clear', 'vote', 'remark'] as const;
+const KINDS = ['edit', 'remove', 'rewind', 'resend', 'restart', 'clear', 'vote', 'remark'] as const;
 
 interface Change {
   readonly kind: (typeof KINDS)[number];
@@ -41,23 +41,26 @@ async function logOf(id: string): Promise<Message[]> {
   }));
 }
 
-async function change(id: string, { kind, back }: Change): Promise<void> {
+/** False if the log has nothing to change. */
+async function change(id: string, { kind, back }: Change): Promise<boolean> {
   const log = await logOf(id);
   const target = log.at(-1 - back) ?? log[0];
-  if (target === undefined) return;
-  const { seq, role } = target;
+  if (target === undefined && kind !== 'remark') return false;
+  const { seq = 0, role = '' } = target ?? {};
   const requests: Record<Change['kind'], [method: string, path: string, body?: object]> = {
     edit: ['PUT', `/messages/${seq}`, { message: said(role) }],
     remove: ['DELETE', `/messages/${seq}`],
     rewind: ['POST', '/rewind', { to_seq: seq - 1 }],
     resend: ['POST', '/rewind', { to_seq: seq - 1, messages: [said('user')] }],
-    clear: ['POST', '/rewind', { to_seq: 0 }],
+    restart: ['POST', '/rewind', { to_seq: 0 }],
+    clear: ['DELETE', '?purge=true&keep_id=true'],
     vote: ['PATCH', `/messages/${seq}/metadata`, { metadata: { vote: ++names } }],
     remark: ['POST', '/messages', { message: said('user') }],
   };
   const [method, path, body] = requests[kind];
   const { status, text } = await call(`${url}/v1/contexts/${id}${path}`, method, body);
   assert.ok(status < 300, text);
+  return true;
 }
 
 /** Resolves once the model has the request and the store has its question. */
@@ -88,13 +91,22 @@ async function converse(way: (typeof WAYS)[number], turns: readonly Change[][]) 
     const { id, seen, response } = await ask(way, name, log);
     const before = await logOf(id);
     const question = before.slice(before.findLastIndex(({ role }) => role !== 'user') + 1);
-    for (const each of changes) await change(id, each);
+    let isCleared = false;
+    for (const each of changes)
+      if ((await change(id, each)) && each.kind === 'clear') isCleared = true;
     const changed = await stored(id);
     const isKept = question.every(({ content }) => changed.includes(content));
     const answer = `This is answer number ${++names}, which no other conversation has.`;
     say(seen, answer);
     const { text } = await response;
     assert.deepEqual(await stored(id), isKept ? [...changed, answer] : changed);
+    log = await logOf(id);
+    if (isCleared) {
+      // The call's record has left the context with its messages.
+      assert.match(text, /"error"/);
+      statuses.push('cleared');
+      continue;
+    }
     assert.equal(text.includes('its question was changed'), !isKept, text);
 
     const { calls } = await get(`${id}/costs`);
@@ -104,7 +116,6 @@ async function converse(way: (typeof WAYS)[number], turns: readonly Change[][]) 
     // On a slow machine, the node ends a stopped call before the model has sent its usage.
     if (record['unmeasured'] !== true) assert.equal(record['output_tokens'], 5);
     statuses.push(`${status} ${record['output_tokens']}`);
-    log = await logOf(id);
   }
   return statuses;
 }
@@ -122,7 +133,7 @@ test('no stored answer follows a question that the model was not asked', async (
       throw new Error(JSON.stringify({ way, chat }), { cause });
     }
   }
-  assert.ok(statuses.includes('completed 5') && statuses.includes('stopped 5'));
+  for (const each of ['completed 5', 'stopped 5', 'cleared']) assert.ok(statuses.includes(each));
 });
 
 test('the refusal of a question does not take back its edit', async () => {
