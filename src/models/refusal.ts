@@ -2,7 +2,7 @@
  * Reads what an upstream means by an error. Only content-refusal.ts also matches an error's text.
  * test/models/sizes/refusals.ts has the words of real servers.
  */
-import { isObject, parseOr } from '../base/json.ts';
+import { isObject, numberFrom, parseOr, stringFrom } from '../base/json.ts';
 import { contentRefusalIn, type ContentRefusal } from './content-refusal.ts';
 
 export interface TooLong {
@@ -148,9 +148,11 @@ function ownWordsOf(body: unknown, depth = 0): string {
 /** OpenRouter, llama.cpp and vLLM put the status into `code`. */
 function statusWithin(error: unknown): number {
   const { code, type } = isObject(error) ? error : { code: null, type: null };
-  if (Number(code) >= 400 && Number(code) < 600) return Number(code);
-  if (/rate_limit/.test(`${code} ${type}`)) return 429;
-  return OUTAGE_CODE.test(`${code} ${type}`) ? 500 : 400;
+  const status = numberFrom(code);
+  if (status >= 400 && status < 600) return status;
+  const names = `${stringFrom(code)} ${stringFrom(type)}`;
+  if (/rate_limit/.test(names)) return 429;
+  return OUTAGE_CODE.test(names) ? 500 : 400;
 }
 
 function isOutage(status: number): boolean {

@@ -1,5 +1,6 @@
 /** Ends a turn: stores its answer with its record, or takes its question back. */
 import { ApiError } from '../../base/errors.ts';
+import { stringFrom } from '../../base/json.ts';
 import type { Usage } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
 import { withoutAnswer, type CallOutcome } from '../../models/index.ts';
@@ -71,7 +72,7 @@ function brokeOff(status: CallOutcome['status']): true | undefined {
 /** Fallback for an answer that exceeds the limits of messages: the beginning of its text. */
 function textOnly({ messages, head: { id } }: Answer): Answer {
   const texts = messages.flatMap(({ parts }) =>
-    parts.filter(({ type }) => /^(?:output_)?text$/.test(String(type))),
+    parts.filter(({ type }) => /^(?:output_)?text$/.test(stringFrom(type))),
   );
   const text = headOf(texts.map((part) => part['text']).join(''), PLAIN_CHARS_MAX);
   return { messages: [{ role: 'assistant', parts: [{ type: 'text', text }] }], head: { id } };

@@ -3,7 +3,7 @@
  * openai would keep only the last piece of other servers' reasoning.
  */
 import { cloneExact } from '../../base/exact-json.ts';
-import { asObject, isObject, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, numberFrom, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import { asUnfinished } from '../../prices/index.ts';
 import type { Accumulator } from './protocol.ts';
@@ -53,7 +53,7 @@ export class ChatAccumulator implements Accumulator {
     const all: Fields[] = Array.isArray(choices) ? choices.filter(isObject) : [];
     this.hasOutput ||= all.some(({ delta, message }) => hasValue([delta, message].map(ownFields)));
     for (const { index, delta, message, finish_reason: reason } of all) {
-      const choice = this.#choiceAt(Number(index) || 0);
+      const choice = this.#choiceAt(numberFrom(index) || 0);
       merge(choice.message, ownFields(delta));
       if (message && hasValue(ownFields(message))) choice.whole = ownFields(message);
       choice.finishReason ??= reason || null;

@@ -67,7 +67,7 @@ export const openai = {
     const prompt = textsOf({ content: system ?? instructions });
     return leastTokensIn([...prompt, ...texts.map(withoutThoughts)].join('\n'));
   },
-  isOpening: ({ type }) => type === undefined || OPENING.test(String(type)),
+  isOpening: ({ type }) => type === undefined || OPENING.test(stringFrom(type)),
   isLast: ({ data }) => data === '[DONE]',
 } satisfies Partial<Protocol>;
 

@@ -1,6 +1,6 @@
 /** Puts a response together from its events, and adds what llama.cpp leaves out and clients require. */
 import { cloneExact } from '../../base/exact-json.ts';
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { isObject, numberFrom, stringFrom, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
 
@@ -67,7 +67,7 @@ export class ResponseAccumulator implements Accumulator {
   add(given: JsonObject): JsonObject {
     const chunk = 'output_index' in given ? given : this.#placed(given);
     const { type, response, delta } = chunk;
-    const [, subject = '', step = ''] = STEP.exec(String(type)) ?? [];
+    const [, subject = '', step = ''] = STEP.exec(stringFrom(type)) ?? [];
     if (subject === 'output_item') this.#addItem(chunk, step);
     else this.#addPiece(chunk, subject, step);
     this.hasOutput ||= hasValue(delta);
@@ -75,7 +75,7 @@ export class ResponseAccumulator implements Accumulator {
       const { id } = this.#own;
       return 'response_id' in chunk && id !== undefined ? { ...chunk, response_id: id } : chunk;
     }
-    this.isComplete ||= LAST_EVENT.test(String(type));
+    this.isComplete ||= LAST_EVENT.test(stringFrom(type));
     this.hasOutput ||= this.isComplete && hasValue(response['output']);
     this.#response = { ...this.#defaults, ...withOwn(response, this.#own) };
     return { ...chunk, response: this.#response };
@@ -165,7 +165,7 @@ export class ResponseAccumulator implements Accumulator {
     const given = item[place.list];
     const list: unknown[] = Array.isArray(given) ? given : [];
     item[place.list] = list;
-    const index = Number(chunk[`${place.list}_index`] ?? 0);
+    const index = numberFrom(chunk[`${place.list}_index`] ?? 0);
     const known = list[Math.min(index, list.length)];
     if (isObject(known)) return known;
     const part = {

@@ -2,7 +2,7 @@
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { finished } from 'node:stream';
 import { ApiError } from '../../base/errors.ts';
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { isObject, numberFrom, stringFrom, type JsonObject } from '../../base/json.ts';
 import type { Pacer } from '../pacer.ts';
 import {
   brokenOff,
@@ -254,14 +254,14 @@ function failedWithin(
 ): Omit<Relayed, 'finish'> {
   const { usage } = response;
   // The mark `unfinished` is true, and no count.
-  const isCount = (value: unknown): boolean => value !== true && Number(value) > 0;
+  const isCount = (value: unknown): boolean => value !== true && numberFrom(value) > 0;
   const isBilled = isObject(usage) && Object.values(usage).some(isCount);
   const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });
   return {
     outcome: { ...refused(error), response },
     error: {
       code: error.code,
-      message: String(given['message'] ?? 'The upstream gave no answer.'),
+      message: stringFrom(given['message'] ?? 'The upstream gave no answer.'),
     },
     ...(!hasOutput && { refusal: error.refusal }),
   };

@@ -1,6 +1,6 @@
 /** The request for a summary and its answer in each API. The summariser uses Chat Completions' form. */
 import type { ModelApi } from '../../base/base-urls.ts';
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { isObject, numberFrom, stringFrom, type JsonObject } from '../../base/json.ts';
 
 export interface SummaryRequest {
   readonly model: string;
@@ -47,7 +47,7 @@ export const SUMMARY_APIS: Record<ModelApi, SummaryApi> = {
       max_tokens: max_tokens ?? max_completion_tokens,
     }),
     completionOf({ content, stop_reason, usage }) {
-      const reason = String(stop_reason);
+      const reason = stringFrom(stop_reason);
       const finish_reason = CUT_OFF.includes(reason) ? 'length' : reason;
       const blocks = Array.isArray(content) ? content.filter(isObject) : [];
       return {
@@ -61,7 +61,7 @@ export const SUMMARY_APIS: Record<ModelApi, SummaryApi> = {
 
 /** Anthropic's `input_tokens` leave out what was read from the cache or written to it. */
 function usageOf(usage: JsonObject): NonNullable<Completion['usage']> {
-  const count = (name: string): number => Number(usage[`${name}_tokens`]) || 0;
+  const count = (name: string): number => numberFrom(usage[`${name}_tokens`]) || 0;
   const read = count('input') + count('cache_read_input') + count('cache_creation_input');
   return { prompt_tokens: read, total_tokens: read + count('output') };
 }
