@@ -75,8 +75,7 @@ export class Gateway {
   /** The provider that the call's record will name. Throws ApiError not_found. */
   async providerOf(call: Call): Promise<string> {
     const { upstream } = await this.#partsOf(call);
-    const read = await upstream.reader;
-    return read({ id: 'unsent' }, true).details?.billing?.provider ?? '';
+    return upstream.provider();
   }
 
   /** Null for a path whose calls have no conversation. */

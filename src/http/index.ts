@@ -3,3 +3,4 @@ export { buildApp } from './app.ts';
 export { connectionPlaces, Connections } from './connections.ts';
 export { Listener } from './listen.ts';
 export { buildPeerApp } from './peer-app.ts';
+export { dailyLimitOf } from './routes/daily-limit.ts';

@@ -11,6 +11,7 @@ export const UNSUMMARISED_REACH = 16;
 
 export const UNSUMMARISED_REASONS = {
   changed: 'the program has dropped or changed earlier messages, which a summary could bring back',
+  new: 'the program has not continued this history yet',
   short: "the program's requests are well within the budget",
   uncut: 'the program\'s budget is "none", so no request is cut',
   alternates: "the model's chat template has no place for one",

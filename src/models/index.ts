@@ -7,7 +7,7 @@ import { endpointsOf } from '../config/upstream-settings.ts';
 import type { AppUpstreams } from './app-upstreams.ts';
 import { openUpstream } from './echo/echo-upstream.ts';
 import type { CallParts } from './open-call.ts';
-import { Summariser } from './summaries/summariser.ts';
+import { Summariser, type SummariserOptions } from './summaries/summariser.ts';
 import { SummaryJob, type SummaryJobOptions } from './summaries/summary-job.ts';
 import { checkUpstreams } from './upstream-check.ts';
 import type { Upstream } from './upstream.ts';
@@ -27,7 +27,9 @@ export { type UpstreamReport } from './upstream-check.ts';
 export { errorWithin, failureOf, type Upstream, type UpstreamAnswer } from './upstream.ts';
 
 type Settings = NonNullable<Config['upstream']>;
-export type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> & Omit<CallParts, 'upstream'>;
+export type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> &
+  Omit<CallParts, 'upstream'> &
+  Pick<SummariserOptions, 'dailyLimit'>;
 
 /** Makes a client for each upstream of the node. */
 export function openUpstreams(config: Settings): Promise<Upstream[]> {

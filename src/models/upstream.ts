@@ -153,6 +153,12 @@ export class Upstream {
     return (this.#reader ??= reportReader(this.url));
   }
 
+  /** The provider that the records of its calls name. */
+  async provider(): Promise<string> {
+    const read = await this.reader;
+    return read({ id: 'unsent' }, true).details?.billing?.provider ?? '';
+  }
+
   /** Ends the calls that are under way. */
   close(): Promise<void> {
     return this.#agent.destroy();

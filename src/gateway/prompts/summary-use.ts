@@ -57,13 +57,16 @@ export function withReason({ messages }: WritePlan, { unsummarised }: SummaryUse
 }
 
 function obstacleOf(
-  { cuts, body }: Turn,
+  { cuts, body, destination }: Turn,
   { own, info, messages, previous }: PlannedTurn,
   { model, budget }: CallSettings,
 ): Unsummarised | undefined {
   if (cuts === 'never') return 'uncut';
   if (dialectOf(model, info?.dialect).alternates === true) return 'alternates';
   if (messages.some(isCompaction)) return 'compacted';
+  // A history that is never recognised would pay for all its summaries at each call.
+  const isNew = destination.kind === 'sought' && info === null && previous === undefined;
+  if (isNew && messages.some(isAnswer)) return 'new';
   if (own?.isExact === true || previous?.tooLongAt !== undefined) return undefined;
   const isShort = body.messageBytes / CHARS_PER_TOKEN < DUE_SHARE * budget;
   return isShort ? 'short' : undefined;

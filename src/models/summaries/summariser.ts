@@ -7,9 +7,10 @@
 import { ApiError, nullOn } from '../../base/errors.ts';
 import { LruCache } from '../../base/lru-cache.ts';
 import { UNSUMMARISED_REACH, unsummarisedIn } from '../../messages/unsummarised.ts';
-import type { ContextConfig } from '../../contexts/index.ts';
+import { APP_FIELD, labelledFields, tenantOf, type ContextConfig } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
 import type { AppUpstreams } from '../app-upstreams.ts';
+import type { Payer } from '../call-meter.ts';
 import type { CallParts } from '../open-call.ts';
 import { persist } from '../persist.ts';
 import { SHRINK } from '../refusal.ts';
@@ -25,6 +26,7 @@ import {
 import type { Answer, Task } from './summary-calls.ts';
 import { losesMuch, withExcerpts, withoutExcerpts } from './summary-check.ts';
 import { FAULTS, modelError, SummaryFaults, type Failure } from './summary-faults.ts';
+import type { Caller } from './summary-limits.ts';
 import { upstreamFor } from './summary-router.ts';
 
 /** Answers for one piece that may fail the check. A pause follows the first round. */
@@ -44,6 +46,10 @@ export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
   readonly upstreams: readonly Upstream[];
   readonly appUpstreams?: AppUpstreams;
   readonly configOf?: (context: string) => ContextConfig | undefined;
+  readonly dailyLimit?: {
+    isReached(payer: Payer): Promise<boolean>;
+    isFree(model: string, provider: string): Promise<boolean>;
+  };
   /** The model that writes summaries; null to use each context's own. */
   readonly model: string | null;
 }
@@ -88,6 +94,7 @@ export class Summariser {
     if (writer === null) return false;
     const { upstream, model } = writer;
     const caller = { context, upstream, model: model || (await onlyModel(upstream)) };
+    if (await this.#evadesLimit(caller, contextModel)) return false;
     const limits = await this.#calls.limits.of(caller);
     const piece = await read(attempts.pieceTokens(pieceTokensOf(limits)));
     if (piece === null) return false;
@@ -115,6 +122,18 @@ export class Summariser {
       .catch(nullOn('payload_too_large', 'archive_unavailable', 'context_lost'));
     if (page === null) return limit > 1 && this.#cannotBeSent(context, 1);
     return unsummarisedIn(page.messages) !== undefined;
+  }
+
+  /** The daily limit ends a chat's summaries by refusing its calls, but it refuses no free call. */
+  async #evadesLimit({ context, upstream, model }: Caller, contextModel: string): Promise<boolean> {
+    const { dailyLimit, configOf, upstreams } = this.#options;
+    const app = labelledFields(configOf?.(context)).get(APP_FIELD);
+    if (dailyLimit === undefined || app === undefined || model === contextModel) return false;
+    if (!(await dailyLimit.isReached({ tenant: tenantOf(context), app }))) return false;
+    if (await dailyLimit.isFree(model, await upstream.provider())) return false;
+    for (const each of upstreams)
+      if (await dailyLimit.isFree(contextModel, await each.provider())) return true;
+    return false;
   }
 
   /** Null if no upstream serves the context. FASTPACA_SUMMARY_MODEL is a model of the node's own. */

@@ -4,6 +4,7 @@ import { after, test } from 'node:test';
 import { summaryOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
+import { summaryUseOf } from '../../../src/gateway/prompts/summary-use.ts';
 import { Summariser } from '../../../src/models/summaries/summariser.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import { say, startModel, type Seen } from '../../support/model/index.ts';
@@ -13,7 +14,13 @@ import { assistant, startApps, system, telling, type Message } from './setup.ts'
 const { model, node, url, post, contextsOf } = await startApps();
 const writer = await startModel();
 const upstream = new Upstream({ url: writer.url, key: null, timeoutMs: 60_000 });
+const limit = { isReached: false, freeModels: ['local'] };
 const summariser = new Summariser({
+  configOf: (context) => node.machine.rowsOf(context).config(context),
+  dailyLimit: {
+    isReached: async () => limit.isReached,
+    isFree: async (name) => limit.freeModels.includes(name),
+  },
   store: node.store,
   upstreams: [upstream],
   model: 'gpt-4o',
@@ -57,11 +64,11 @@ async function play(app: string, program: Program) {
     const response = post(app, { model: modelName, messages }, headers);
     const seen = await arrived;
     if (n >= 10 && seen.text.includes('The gist.')) sent++;
-    await summarise(id);
+    await summarise(id, modelName);
     const answer = telling(`A${n}${' word'.repeat(words)}`);
     say(seen, answer, { tokens: undefined });
     id = (await response).headers.get('fastpaca-context') ?? '';
-    await summarise(id);
+    await summarise(id, modelName);
     history.push(user(question), assistant(answer));
   }
   assert.equal((await contextsOf(app)).length, 1);
@@ -69,8 +76,8 @@ async function play(app: string, program: Program) {
   return { paid: writer.seen.length, sent, why: summaryOf(trace).join(' ') };
 }
 
-async function summarise(id: string): Promise<void> {
-  for (let isDue = id !== ''; isDue;) isDue = await summariser.step(id, '');
+async function summarise(id: string, modelName = ''): Promise<void> {
+  for (let isDue = id !== ''; isDue;) isDue = await summariser.step(id, modelName);
 }
 
 const RETRIEVING: Record<string, Program> = {
@@ -104,3 +111,43 @@ for (const [name, [program, reason]] of Object.entries(UNSUMMARISED)) {
     assert.match(why, reason);
   });
 }
+
+test('a free chat gets no paid summary past the daily limit', async (t) => {
+  t.after(() => (limit.isReached = false));
+  assert.ok((await play('below', { modelName: 'local' })).paid > 0);
+  limit.isReached = true;
+  assert.equal((await play('past', { modelName: 'local' })).paid, 0);
+  limit.freeModels.push('gpt-4o');
+  assert.ok((await play('all-free', { modelName: 'local' })).paid > 0);
+});
+
+test('a long history is summarised only once its program continues it', async () => {
+  const headers = { 'fastpaca-budget': '1500', 'fastpaca-policy': 'summary' };
+  const messages = Array.from({ length: 12 }, (_, n) => [
+    user(`Q${n}`),
+    assistant(passages(n)),
+  ]).flat();
+  writer.seen.length = 0;
+  for (const isContinued of [false, true]) {
+    const answer = telling(`Answer ${messages.length}`);
+    model.next.push((seen) => say(seen, answer, { tokens: undefined }));
+    messages.push(user('And then?'));
+    const response = await post('brought', { model: 'gpt-4o', messages }, headers);
+    await summarise(response.headers.get('fastpaca-context') ?? '');
+    assert.equal(writer.seen.length > 0, isContinued);
+    messages.push(assistant(answer));
+  }
+});
+
+test('a request that is never cut, or that its provider compacts, takes no summary', async () => {
+  const info = { policy: { strategy: 'summary' } };
+  for (const [cuts, part, reason] of [
+    ['never', { type: 'text', text: 'Hi' }, 'uncut'],
+    ['ifTooLong', { type: 'compaction', content: 'Gist' }, 'compacted'],
+  ] as const) {
+    const messages = [{ role: 'assistant', parts: [part] }];
+    const planned = { own: { isExact: true }, info, messages };
+    const use = await summaryUseOf({ cuts } as never, planned as never, { model: '' } as never);
+    assert.equal(use.unsummarised, reason);
+  }
+});
