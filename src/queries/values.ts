@@ -45,6 +45,7 @@ export interface WindowFields {
   /** `text`: of its recalled passages. */
   readonly recalled?: { readonly text?: string };
   readonly used_tokens: number;
+  readonly truncated?: boolean;
   readonly token_budget: number;
 }
 

@@ -39,6 +39,8 @@ export interface CutRules {
   readonly isExact: boolean;
   /** The log has no exchange that the request lacks. */
   readonly takesSummary: boolean;
+  /** The version whose summary the cut gets if its window has no room for one. */
+  readonly summaryVersion?: number | undefined;
 }
 
 /** The inputs from which a prompt can be made again (prompts/paused-turns.ts). */
@@ -113,6 +115,7 @@ export type PromptFacts = Pick<
   | 'freshCount'
   | 'leftOut'
   | 'omitted'
+  | 'unsummarised'
   | 'recipe'
 >;
 
@@ -144,7 +147,8 @@ function isReceipt(value: unknown): value is Receipt {
 export function recipeIn(receipt: Receipt | undefined): Recipe | undefined {
   const { count, freshCount = 0, leftOut, window = { version: 0 } } = asObject(receipt?.recipe);
   const { version, budget } = asObject(window);
-  const hasCounts = [count, freshCount, version, budget ?? 0].every(isCount);
+  const { summaryVersion = 0 } = asObject(receipt?.recipe?.cut);
+  const hasCounts = [count, freshCount, version, summaryVersion, budget ?? 0].every(isCount);
   return hasCounts && Array.isArray(leftOut) ? receipt?.recipe : undefined;
 }
 

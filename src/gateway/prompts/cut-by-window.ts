@@ -5,10 +5,19 @@ import { WireMessage, type MessageList, type RequestParts } from '../../ingest/i
 import type { ItemMessage } from '../../providers/index.ts';
 import { SUMMARY_PREFIX } from '../../reads/index.ts';
 import type { CutRules } from '../end/receipt.ts';
+import type { StoredConversation } from '../find/stored-conversation.ts';
 import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
-import type { Protocol, Window } from '../protocols/protocol.ts';
+import type { Choice, Protocol, Window } from '../protocols/protocol.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
+
+/** A read for this budget leaves out nothing of the stored window. */
+const WHOLE_BUDGET = 2 ** 31 - 1;
+
+export interface StoredSummary {
+  readonly message: WireMessage;
+  readonly version: number;
+}
 
 interface Input extends CutRules {
   readonly protocol: Protocol;
@@ -16,6 +25,8 @@ interface Input extends CutRules {
   /** The messages of `body`, parsed. */
   readonly request: readonly ItemMessage[];
   readonly freshCount: number | undefined;
+  /** Sent if the window has none. */
+  readonly summary?: StoredSummary | undefined;
 }
 
 export interface OwnCut {
@@ -48,15 +59,33 @@ export function cutByWindow({ fields, messages: list }: Window, input: Input): O
     freshCount = Math.min(freshCount, request.slice(question).filter(isAnswer).length);
   }
   const summaryAt = mayAdd && takesSummary ? shown.findIndex(isSummary) : -1;
-  if (list[summaryAt]) places[promptOf(request).length - first]?.unshift(list[summaryAt]);
+  const summary = list[summaryAt] ?? (mayAdd ? input.summary?.message : undefined);
+  if (summary) places[promptOf(request).length - first]?.unshift(summary);
 
-  const kept = protocol.withFreshThinking?.(places.flat(), freshCount) ?? places.flat();
-  const messages = protocol.validCut?.({ kept, dropped }, body) ?? kept;
+  const messages = validMessages({ kept: places.flat(), dropped }, freshCount, input);
   const isRecalled = ({ parts }: ItemMessage) => content && parts[0]?.['text'] === content;
   const rest = shown.filter((message, i) => i !== summaryAt && !isRecalled(message));
   const own = request.filter((_, i) => chosen.has(i));
-  const equalsWindow = isExact && keysOf(own) === keysOf(rest);
-  return { messages, own, freshCount, equalsWindow, hasSummary: summaryAt !== -1 };
+  const equalsWindow = isExact && summary === list[summaryAt] && keysOf(own) === keysOf(rest);
+  return { messages, own, freshCount, equalsWindow, hasSummary: summary !== undefined };
+}
+
+function validMessages({ kept, dropped }: Choice, freshCount: number, { protocol, body }: Input) {
+  const fresh = protocol.withFreshThinking?.(kept, freshCount) ?? kept;
+  return protocol.validCut?.({ kept: fresh, dropped }, body) ?? fresh;
+}
+
+/** The summary of the stored window, which a read may have no room for. Throws ApiError. */
+export async function storedSummary(
+  conversation: StoredConversation,
+  protocol: Protocol,
+  version: number,
+): Promise<StoredSummary | undefined> {
+  const { messages } = await conversation.window(protocol.format, WHOLE_BUDGET, version);
+  const shown = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
+  const content = shown.find(isSummary)?.parts[0]?.['text'];
+  if (content === undefined) return undefined;
+  return { message: WireMessage.of({ role: 'user', content }), version };
 }
 
 function isSummary({ parts: [part] }: ItemMessage): boolean {

@@ -7,7 +7,8 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
-import { cutByWindow, type OwnCut } from './cut-by-window.ts';
+import { cutByWindow, storedSummary, type OwnCut, type StoredSummary } from './cut-by-window.ts';
+import { isAnswer } from './cut-request.ts';
 import { acceptLoss, losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt, type Source } from './prompt.ts';
@@ -21,10 +22,19 @@ interface Cut extends OwnCut {
   /** The cut has exactly the messages of the context's own window. */
   readonly isWindow: boolean;
   readonly source: Source;
+  /** The context has a summary, for which the cut has no room. */
+  readonly isCrowded?: true;
+}
+
+interface Goal {
+  readonly budget: number;
+  readonly tokensOf: (cut: Cut) => number;
+  readonly summary?: StoredSummary;
 }
 
 export class OwnPrompt extends Prompt {
   readonly #own: OwnHistory;
+  #isCrowded = false;
 
   constructor(call: ModelCall, turn: OpenTurn, own: OwnHistory) {
     super(call, turn);
@@ -37,21 +47,28 @@ export class OwnPrompt extends Prompt {
   async prepare(): Promise<void> {
     if (!this.#mustBeCut()) return;
     // The request's messages may be larger than the window's, which can have shortened results.
-    this.#use(await this.#search(this.turn.budget, tokensByWindow), this.turn);
+    this.#use(
+      await this.#choose({ budget: this.turn.budget, tokensOf: tokensByWindow }),
+      this.turn,
+    );
   }
 
   async shorten(share: number): Promise<boolean> {
     if (this.call.cuts === 'never') return false;
-    const cut = await this.#search(this.tokens * share, tokensByBytes);
+    const cut = await this.#choose({ budget: this.tokens * share, tokensOf: tokensByBytes });
     return tokensByBytes(cut) < this.tokens && this.#use(cut);
   }
 
   override facts() {
+    const facts = {
+      ...super.facts(),
+      ...(this.#isCrowded && { unsummarised: 'crowded' as const }),
+    };
     const { isCut, messageBytes } = this.call.body;
     const stillHolds = isCut && this.#wasTooLong;
-    if (!stillHolds && !this.isTooLong) return super.facts();
+    if (!stillHolds && !this.isTooLong) return facts;
     const tooLongAt = stillHolds ? this.#own.tooLongAt : messageBytes;
-    return { ...super.facts(), tooLongAt, tooLongFor: sizedName(this.call) };
+    return { ...facts, tooLongAt, tooLongFor: sizedName(this.call) };
   }
 
   get #wasTooLong(): boolean {
@@ -66,14 +83,36 @@ export class OwnPrompt extends Prompt {
     return this.#own.isExact ? !this.turn.isWindowWhole : this.tokens > this.turn.budget;
   }
 
-  /** Tries ever smaller windows, until the cut fits the budget or the window cannot be smaller. */
-  async #search(budget: number, tokensOf: (cut: Cut) => number): Promise<Cut> {
+  /** A window drops its summary before earlier questions. A cut prefers the summary. */
+  async #choose(goal: Goal): Promise<Cut> {
+    const { conversation, keepsExchanges, count } = this.#own;
+    const cut = await this.#search(goal);
+    const { truncated, version } = cut.window.fields;
+    if (cut.hasSummary || !truncated || cut.own.length >= count) return cut;
+    if (!keepsExchanges || this.turn.receipt.unsummarised !== undefined) return cut;
+    const summary = await storedSummary(conversation, this.call.protocol, version);
+    if (summary === undefined) return cut;
+    const summarised = await this.#search({ ...goal, summary });
+    const fits = goal.tokensOf(summarised) <= goal.budget && !this.#losesMore(summarised, cut);
+    return fits ? summarised : { ...cut, isCrowded: true };
+  }
+
+  /** Whether only `other` has the newest step, or an agent's task. */
+  #losesMore(cut: Cut, other: Cut): boolean {
+    if (!cut.own.some(isAnswer) && other.own.some(isAnswer)) return true;
     const request = this.call.protocol.messagesOf(this.call.body);
-    let cut = await this.#cutTo(request, null, budget);
+    return losesTask(request, cut.own) && !losesTask(request, other.own);
+  }
+
+  /** Tries ever smaller windows, until the cut fits the budget or the window cannot be smaller. */
+  async #search(goal: Goal): Promise<Cut> {
+    const { budget, tokensOf } = goal;
+    const request = this.call.protocol.messagesOf(this.call.body);
+    let cut = await this.#cutTo(request, null, goal);
     while (tokensOf(cut) > budget) {
       const used = cut.window.fields.used_tokens;
       const step = Math.min(STEP_SHARE, budget / tokensOf(cut));
-      const shorter = await this.#cutTo(request, Math.max(1, Math.floor(used * step)), budget);
+      const shorter = await this.#cutTo(request, Math.max(1, Math.floor(used * step)), goal);
       if (shorter.window.fields.used_tokens >= used) break;
       cut = shorter;
     }
@@ -84,14 +123,19 @@ export class OwnPrompt extends Prompt {
   async #cutTo(
     request: readonly ItemMessage[],
     windowBudget: number | null,
-    budget: number,
+    { budget, summary }: Goal,
   ): Promise<Cut> {
     const { protocol, body } = this.call;
     const { isExact, keepsExchanges, conversation } = this.#own;
     const window = await conversation.window(protocol.format, windowBudget);
-    const rules = { budget, isExact, takesSummary: isExact || keepsExchanges };
+    const rules = {
+      budget,
+      isExact,
+      takesSummary: isExact || keepsExchanges,
+      summaryVersion: summary?.version,
+    };
     const { freshCount } = this;
-    const cut = cutByWindow(window, { ...rules, protocol, body, request, freshCount });
+    const cut = cutByWindow(window, { ...rules, protocol, body, request, freshCount, summary });
     const source = { window: { version: window.fields.version, budget: windowBudget }, cut: rules };
     return { ...cut, window, source, isWindow: cut.equalsWindow && windowBudget === null };
   }
@@ -106,6 +150,7 @@ export class OwnPrompt extends Prompt {
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
     this.source = cut.source;
+    this.#isCrowded = cut.isCrowded === true;
     this.tokens = tokensByBytes(cut);
     this.freshCount = protocol.withFreshThinking && cut.freshCount;
     const differs = { sent: this.#own.count, kept: cut.own.length };

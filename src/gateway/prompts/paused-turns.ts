@@ -17,7 +17,7 @@ import type { PlannedTurn } from '../find/finding.ts';
 import { StoredConversation } from '../find/stored-conversation.ts';
 import type { RunningCall } from '../parts.ts';
 import { withoutPrefill } from '../protocols/contents.ts';
-import { cutByWindow } from './cut-by-window.ts';
+import { cutByWindow, storedSummary } from './cut-by-window.ts';
 import { isAnswer } from './cut-request.ts';
 
 export interface PausedTurn {
@@ -82,7 +82,11 @@ export async function pausedPrompt(
     if (cut === undefined)
       return { ...protocol.withWindow(body, window), isCut: window.fields.cut === true };
     const request = protocol.messagesOf(body);
-    const { messages } = cutByWindow(window, { ...cut, protocol, body, request, freshCount });
+    const summary = cut.summaryVersion
+      ? await storedSummary(conversation, protocol, cut.summaryVersion)
+      : undefined;
+    const input = { ...cut, protocol, body, request, freshCount, summary };
+    const { messages } = cutByWindow(window, input);
     return { fields: {}, messages, isCut: true };
   };
   const { messages, ...rest } = await read();

@@ -7,7 +7,8 @@ import { createClient } from '../../../sdk/src/index.ts';
 import { summaryUseOf } from '../../../src/gateway/prompts/summary-use.ts';
 import { Summariser } from '../../../src/models/summaries/summariser.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
-import { say, startModel, type Seen } from '../../support/model/index.ts';
+import { encodeMessage, say, send, startModel, type Seen } from '../../support/model/index.ts';
+import { call } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
@@ -29,9 +30,10 @@ const summariser = new Summariser({
   logger: { warn() {} },
 });
 after(() => upstream.close());
+let gist = 'The gist.';
 writer.next.push(function write(seen) {
   writer.next.push(write);
-  say(seen, 'The gist.', { tokens: undefined });
+  say(seen, gist, { tokens: undefined });
 });
 
 const passages = (n: number) => `Passage ${n}: ${'larch '.repeat(150)}`;
@@ -95,12 +97,54 @@ for (const [name, program] of Object.entries(RETRIEVING)) {
   });
 }
 
+const longQuestion = (words: number) => (question: string) => [
+  user(`${'oak '.repeat(words)}${question}`),
+];
+
+test('an earlier question gives its room to the summary', async (t) => {
+  t.after(() => (gist = 'The gist.'));
+  gist += ' oak'.repeat(200);
+  assert.equal((await play('roomy', { ask: longQuestion(600) })).sent, 9);
+});
+
+test('a paused turn is resumed with the summary that its window had no room for', async (t) => {
+  t.after(() => (gist = 'The gist.'));
+  gist += ' oak'.repeat(200);
+  const headers = { 'fastpaca-budget': '1500', 'fastpaca-policy': 'summary' };
+  const messages: Message[] = [];
+  const ask = async (text: string) => {
+    const encoded = encodeMessage([{ type: 'text', text }], { id: '1', tokens: undefined });
+    const body = { ...encoded.body, stop_reason: 'pause_turn' };
+    model.next.push((seen) => send(seen, { ...encoded, body }));
+    const request = { model: 'gpt-4o', max_tokens: 9, messages };
+    const response = await call(`${url}/v1/apps/paused/v1/messages`, 'POST', request, headers);
+    await summarise(response.headers.get('fastpaca-context') ?? '');
+    messages.push(assistant(text));
+    return model.seen.at(-1)?.body['messages'] as Message[];
+  };
+  let paused: Message[] = [];
+  for (let n = 0; n < 6; n++) {
+    messages.push(...longQuestion(600)(`Step ${n}?`));
+    paused = await ask(telling(`A${n}${' word'.repeat(150)}`));
+  }
+  assert.match(JSON.stringify(paused), /The gist/);
+  assert.deepEqual((await ask('The end.')).slice(0, -1), paused);
+});
+
+test('summaries go on once the questions leave room for them', async () => {
+  const ask = (question: string, n: number) => longQuestion(n < 10 ? 1500 : 200)(question);
+  const { sent, paid } = await play('eased', { ask });
+  assert.equal(sent, 9);
+  assert.ok(paid > 0);
+});
+
 const UNSUMMARISED: Record<string, [Program, RegExp]> = {
   dropped: [{ change: (history) => history.toSpliced(2, 2) }, /dropped or changed/],
   retrieving: [{ ask: wrapped, change: (history) => history.toSpliced(-4, 2) }, /dropped/],
   shortened: [{ ask: wrapped, change: (history) => history.with(2, user('Step 2?')) }, /changed/],
   reworded: [{ change: (history) => history.with(-2, user('Another question')) }, /changed/],
   small: [{ ask: wrapped, words: 0 }, /within the budget/],
+  crowded: [{ ask: longQuestion(1500) }, /no room/],
   gemma: [{ modelName: 'gemma-3' }, /chat template/],
 };
 
