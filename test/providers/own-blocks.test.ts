@@ -64,7 +64,8 @@ test('a call and an output of a new type return as items', () => {
 
 test('new blocks return in the results of the other formats', () => {
   const document = { type: 'document', source: { type: 'content', content: [TEXT] } };
-  for (const content of [[NEW], [TEXT, NEW], [document]]) {
+  const audio = { type: 'audio', source: { type: 'base64', media_type: 'audio/wav', data: WAV } };
+  for (const content of [[NEW], [TEXT, NEW], [document], [TEXT, audio]]) {
     const result = { type: 'tool_result', tool_use_id: 'c1', content };
     assertReturns('anthropic', result, step(USE, result));
   }

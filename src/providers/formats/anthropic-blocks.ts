@@ -110,6 +110,11 @@ export function mayHaveBlocks({ kind, value }: StoredPart): boolean {
   return value['is_error'] !== true && value['status'] !== 'failed';
 }
 
+/** A recording in the layout of Anthropic's files. */
+export function isAudioBlock(block: JsonObject): boolean {
+  return block['type'] === 'audio' && stringOf(objectOf(block, 'source') ?? {}, 'type') !== '';
+}
+
 /** An image or a document whose source no other layout has, such as a list of blocks. */
 export function hasOtherSource(block: JsonObject): boolean {
   if (block['type'] !== 'document' && block['type'] !== 'image') return false;

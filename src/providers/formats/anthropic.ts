@@ -1,5 +1,5 @@
 /** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
-import { asStored, citationsOf, contentBlock, hasOtherSource, mayHaveBlocks, mediaBlock, noteSources, resultBlock } from './anthropic-blocks.ts';
+import { asStored, citationsOf, contentBlock, hasOtherSource, isAudioBlock, mayHaveBlocks, mediaBlock, noteSources, resultBlock } from './anthropic-blocks.ts';
 import { hasNewType, newBlocksIn } from './own-blocks.ts';
 import { bedrockSeal, isAnswerOfClaude, isOpaque } from '../content.ts';
 import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from '../conversation.ts';
@@ -36,7 +36,7 @@ export const anthropic: ProviderFormat = {
   isOwnBlock: hasOtherSource,
   // Frameworks keep Claude's signatures in parts of the type `reasoning`.
   isOwnMessage: (parts) => isAnswerOfClaude(parts.filter(({ kind }) => !kind.endsWith('reasoning'))),
-  ownBlocksOf: (result) => (mayHaveBlocks(result) ? newBlocksIn(result.value['content'], (block) => hasNewType(block) || hasOtherSource(block)) : []),
+  ownBlocksOf: (result) => (mayHaveBlocks(result) ? newBlocksIn(result.value['content'], (block) => hasNewType(block) || hasOtherSource(block) || isAudioBlock(block)) : []),
   serves: ({ id, part: { kind, value } }, result) => {
     const isCall = kind === 'mcp_tool_use' ? typeof value['server_name'] === 'string' : kind === 'server_tool_use' && SERVER_ID.test(id);
     return isCall && isObject(value['input']) && (result === null || result.kind.endsWith('_tool_result'));
