@@ -91,6 +91,7 @@ test('lists that cannot be paired are refused or named', async () => {
   const q = ['q1', 'q2'];
   await assert.rejects(read([{ q, a: ['a1'] }], PAIRS), /lists "q" and "a" have 2 and 1/);
   await assert.rejects(read([{ q, a: q }]), /--map question=/);
+  await assert.rejects(read([{ role: ['user', 'assistant'], content: q }]), /or a list/);
   await assert.rejects(read([{ q, a: q }], { map: parseMap('role=q,text=a') }), /"q" is a list/);
   for (const list of [q.map((text) => ({ text })), JSON.stringify(q), "['q1', 'q2']"]) {
     assert.match((await read([{ q: list, a: list }], PAIRS)).notes, /lists .* one turn: "q", "a"/);

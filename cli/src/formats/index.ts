@@ -137,7 +137,11 @@ const LOOKALIKES: readonly (readonly [fields: string, name: string, remedy: stri
     'the prompt history of Claude Code',
     'Import the files in ~/.claude/projects.',
   ],
-  ['role content', 'a message with an empty role', 'Fill it in with text, such as "user".'],
+  [
+    'role content',
+    'a message with an empty role, or a list of roles',
+    'Give each message its own row and role, such as "user".',
+  ],
   ['role', 'a message without content', 'Put its text into "content".'],
   ['content', 'a message without a role', 'Add "role".'],
   ['name version type|scripts|dependencies', 'a package manifest', 'Leave the file out.'],
