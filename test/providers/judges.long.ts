@@ -24,11 +24,13 @@ const run = promisify(execFile);
 function samples(provider: Provider, count: number): { system: unknown; messages: unknown[] }[] {
   const histories = fc.sample(anyHistory, { numRuns: count, seed: 7 });
   const known = LAYOUTS.map((layout, i) => pairOf(layout, `k${i}`, 'm', 'fine'));
+  // Beside Claude's own blocks, a new type goes back as it came, and no package knows it yet.
+  const parts = CURIOSITIES.filter((part) => provider !== 'anthropic' || !JSON.stringify(part).includes('unheard_of'));
   histories.push([
     put({ tokenBudget: 1_000_000 }),
     append([
-      message('user', CURIOSITIES),
-      message('assistant', [...CURIOSITIES, ...known.map(({ call }) => call)]),
+      message('user', parts),
+      message('assistant', [...parts, ...known.map(({ call }) => call)]),
       message('tool', known.map(({ result }) => result)),
       message('assistant', [{ type: 'thinking', thinking: 't', signature: 's' }, { type: 'text', text: 'end' }]),
     ]),

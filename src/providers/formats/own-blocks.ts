@@ -14,7 +14,7 @@ import { metadataOf, partsOf } from '../stored-parts.ts';
 
 /** Types with rules of their own, and those of MCP and the frameworks, which no provider takes. */
 const KNOWN =
-  /^(?:|(?:\w+_)?text|refusal|(?:steering-)?message|compaction|fallback|search_result|tool_reference|browser_state|container_upload|mcp_\w+|resource(?:_link)?|json|text-plain|non_standard|\w+_(?:delta|chunk))$/;
+  /^(?:|(?:\w+_)?text|refusal|(?:steering-)?message|compaction|fallback|search_result|tool[_-]result|tool_reference|browser_state|container_upload|mcp_\w+|resource(?:_link)?|json|text-plain|non_standard|\w+_(?:delta|chunk))$/;
 
 /** A malformed block of a known type is not of a new one: its provider would refuse it. */
 export function hasNewType(block: JsonObject): boolean {

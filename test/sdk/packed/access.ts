@@ -20,10 +20,11 @@ describe('access with the client', { concurrency: true }, () => {
     await assert.rejects(client.context('own*').token(), /ends in "\*"/);
   });
 
-  test('a search is limited to its prefix', async () => {
+  test("a search is limited to the token's contexts", async () => {
     const { token } = await client.createToken({ contexts: ['ada/*', 'team/*'] });
     const page = sdk.createClient({ baseUrl: url, apiKey: token });
-    await assert.rejects(page.search('word').next(), { code: 'forbidden' });
+    await assert.rejects(page.search('word', { prefix: 'bob/' }).next(), { code: 'forbidden' });
+    await assert.rejects(page.search('word').next(), { code: 'archive_off' });
     // The node has accepted the prefix, but has no archive.
     await assert.rejects(page.search('word', { prefix: 'team/' }).next(), { code: 'archive_off' });
   });
