@@ -7,18 +7,22 @@ import { createFormats, objectIn, readRecord, Refusal } from '../../cli/src/form
 import { parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
-import { readFiles } from '../../cli/src/import/read-files.ts';
+import { readFile } from '../../cli/src/import/read-files.ts';
 import { save, zip } from './files-fixtures.ts';
 import { SAMPLES } from './import-samples.ts';
 
 /** Each value is a file. They are passed in alphabetical order, as a shell does. */
-async function read(files: readonly unknown[], options: ImportOptions = {}) {
+function read(files: readonly unknown[], options: ImportOptions = {}) {
   const paths = files.map((each, i) =>
     save(typeof each === 'string' ? each : JSON.stringify(each), `m_${i}.json`),
   );
+  return readPaths(paths.toSorted(), options);
+}
+
+async function readPaths(paths: readonly string[], options: ImportOptions) {
   const plan = new Plan(options, new Spool(16_384));
   try {
-    await readFiles(paths.toSorted(), plan, options);
+    for (const path of paths) await readFile(path, plan, options);
     const all = [...plan.conversations()];
     const messages = all.map((each) => [...plan.messages(each)]);
     return {
@@ -55,6 +59,23 @@ test('files with one message each are joined in order, or a note says how', asyn
   }
   assert.match((await read(MESSAGES, JOIN)).notes, /numbers in their names/);
   assert.equal((await read([MESSAGES, MESSAGES, MESSAGES[0]])).notes, '');
+});
+
+test('the members of a zip file are joined by the numbers in their names', async () => {
+  const members = MESSAGES.map((each, i) => [`m_${i}.json`, JSON.stringify(each)] as const);
+  const path = save(zip(Object.fromEntries(members.toReversed())), 'folder.zip');
+  assert.deepEqual((await readPaths([path], JOIN)).texts, [TEXTS]);
+});
+
+test('dumps of rows with ids are joined in the order given', async () => {
+  const rows = MESSAGES.map((each, i) => ({ ...each, chat: 'c', id: 'qwertyuiopas'[i] }));
+  const paths = [
+    save(JSON.stringify(rows.slice(0, 6)), 'jan-31.json'),
+    save(JSON.stringify(rows.slice(6)), 'feb-01.json'),
+  ];
+  const { texts, notes } = await readPaths(paths, { join: true });
+  assert.deepEqual(texts, [TEXTS]);
+  assert.match(notes, /in the order given/);
 });
 
 test('files are joined with a map, and by the conversation that they name', async () => {
@@ -151,6 +172,6 @@ test('a zip file is read by a Node.js without zlib.crc32', async (t) => {
   t.mock.property(zlib, 'crc32', undefined as never);
   const plan = new Plan({}, new Spool(16_384));
   t.after(() => plan.close());
-  await readFiles([path], plan, {});
+  await readFile(path, plan, {});
   assert.equal([...plan.conversations()].length, 1);
 });

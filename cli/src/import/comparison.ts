@@ -41,11 +41,6 @@ export function continuesSeq(rows: readonly Slot[]): boolean {
   });
 }
 
-export function hasFileForEachRow(slots: readonly Slot[]): boolean {
-  const rows = slots.filter(({ edge, follows }) => edge === undefined && follows !== true);
-  return new Set(rows.map(({ file }) => file)).size === rows.length;
-}
-
 /** Identifies rows in their order. Between files, a position does so too, with its count in the file. */
 export function rowKeys(isJoined: boolean): (slot: Slot) => string | undefined {
   const counts = new Map<string, number>();

@@ -9,7 +9,7 @@ import { Progress } from '../progress.ts';
 import { counted, oneLine, print, printJson, warn } from '../terminal.ts';
 import { Plan, type Conversation, type PlanOptions } from './plan.ts';
 import { printPreview } from './preview.ts';
-import { readFiles, type FileOptions } from './read-files.ts';
+import { readFile, type FileOptions } from './read-files.ts';
 import { Store } from './store.ts';
 
 /** Conversations that are written at the same time. */
@@ -31,7 +31,9 @@ export async function importFiles(files: readonly string[], job: Job): Promise<v
   const plan = new Plan(job);
   try {
     const progress = new Progress('Checking', job.bytes);
-    await readFiles(files, plan, { ...job, onProgress: (bytes) => progress.add(bytes) });
+    for (const file of new Set(files)) {
+      await readFile(file, plan, { ...job, onProgress: (bytes) => progress.add(bytes) });
+    }
     const planned = { conversations: 0, messages: 0, lastId: '' };
     for (const { id, slots } of plan.conversations()) {
       if (job.session !== null) assertCovers(job.session.access, [id]);

@@ -23,15 +23,9 @@ import {
   type Json,
   type Piece,
 } from '../formats/index.ts';
-import {
-  continuesSeq,
-  hasFileForEachRow,
-  haveOtherOwners,
-  isSameMessage,
-  isUniqueId,
-  rowKeys,
-} from './comparison.ts';
+import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId, rowKeys } from './comparison.ts';
 import { FileDirection } from './direction.ts';
+import { hasFileForEachRow, inOrderOfFiles } from './joined-files.ts';
 import { checkBytes, checkConversation, checkCount, checkMessage } from './limits.ts';
 import { depthOf, fileBytesOf } from './limits.ts';
 import { NamedResults } from './named-results.ts';
@@ -367,18 +361,14 @@ export class Plan {
   }
 
   #branchesOf(id: string, head: Head): Generator<Branch, void> {
-    const { slots, current, place, source } = head;
+    const { current, place, source } = head;
     const note = (text: string): void => this.note(place, text);
     const seen = new Map<string, Slot>();
-    const isJoined = slots.some(({ file }) => file !== slots[0]?.file);
+    const isJoined = head.slots.some(({ file }) => file !== head.slots[0]?.file);
     if (isJoined) note('rows of several files that name the same conversation are joined');
     const arrangement = isJoined && head.arrangement === 'list' ? 'rows' : head.arrangement;
     const isAskedFor = isJoined && this.#options.join === true;
-    if (isAskedFor && slots.some(({ edge, seq, time }) => (edge ?? seq ?? time) === undefined)) {
-      note(
-        'rows have no seq or time: unless they have ids, repeats are kept, and files follow the numbers in their names',
-      );
-    }
+    const slots = isAskedFor ? inOrderOfFiles(head.slots, note) : head.slots;
     // Pages and dumps may overlap.
     const overlapping = new Set([slots[0]?.file]);
     const clashing = new Set<string | undefined>();

@@ -44,22 +44,6 @@ const FORMER_ID_FIELDS = ['id', 'context', 'chatId', 'thread_id', 'session_id', 
 const OWNER_FIELD =
   /^(ticket|room|channel|case|topic|conv|convo|dialog|dialogue|chat|conversation|thread|session|user|customer)[\s_-]?(id|key|no|number|name|title)?$/i;
 
-export async function readFiles(
-  files: readonly string[],
-  plan: Plan,
-  options: FileOptions,
-): Promise<void> {
-  const ordered = options.join === true ? inOrderOfNumbers(files) : files;
-  for (const file of new Set(ordered)) await readFile(file, plan, options);
-}
-
-/** A shell lists `10.json` before `2.json`. Names without numbers keep their order. */
-function inOrderOfNumbers(files: readonly string[]): string[] {
-  const collator = new Intl.Collator('en', { numeric: true });
-  const numbersIn = (file: string): string => file.match(/\d+/g)?.join(' ') ?? '';
-  return files.toSorted((a, b) => collator.compare(numbersIn(a), numbersIn(b)));
-}
-
 /** Throws CliError or Refusal, both with the place. */
 export async function readFile(file: string, plan: Plan, options: FileOptions): Promise<void> {
   using bytes = await openBytes(file);
