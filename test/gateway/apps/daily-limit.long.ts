@@ -13,6 +13,7 @@ import { newDirectory } from '../../storage/stores.ts';
 import { json, say, startModel } from '../../support/model/index.ts';
 import { call, ClusterProcesses, until } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
+import { assistant, telling } from './setup.ts';
 
 const toMidnightMs = DAY_MS - (Date.now() % DAY_MS);
 if (toMidnightMs < 60_000) await sleep(toMidnightMs);
@@ -22,6 +23,8 @@ const directory = newDirectory();
 const env = {
   FASTPACA_KEYS_FILE: join(directory, 'keys.json'),
   FASTPACA_APPS_FILE: join(directory, 'apps.json'),
+  FASTPACA_PRICES_FILE: join(directory, 'prices.json'),
+  FASTPACA_SUMMARY_MODEL: 'gpt-4o-mini',
   FASTPACA_UPSTREAM_URL: model.url,
   FASTPACA_UPSTREAM_HEADERS: 'x-litellm-end-user-id',
 };
@@ -32,6 +35,7 @@ await writeFile(
   keysJson({ a: { tenant: 'a', rights }, b: { tenant: 'b', rights } }),
 );
 await writeFile(env.FASTPACA_APPS_FILE, JSON.stringify(apps));
+await writeFile(env.FASTPACA_PRICES_FILE, '{"local":{"input_mtok":0,"output_mtok":0}}');
 const cluster = await ClusterProcesses.create(3, { FASTPACA_API_KEY: OPERATOR });
 after(() => cluster.stop());
 const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
@@ -122,6 +126,42 @@ test('the upstream gets the user in the header that the operator has listed', as
     headers: { ...AS_A, 'fastpaca-user': 'zoë', 'x-litellm-end-user-id': 'bob' },
   });
   assert.equal(model.seen.at(-1)?.headers['x-litellm-end-user-id'], 'zo%C3%AB');
+});
+
+test('a free chat goes on past the limit, but gets no paid summary', async () => {
+  const headers = { ...AS_A, 'fastpaca-budget': '1000', 'fastpaca-policy': 'summary' };
+  async function chatForFree(app: string): Promise<void> {
+    const url = `${first.url}/v1/apps/${app}/chat/completions`;
+    const messages: object[] = Array.from({ length: 4 }, (_, turn) => [
+      user(`Turn ${turn} at ${app}.`),
+      assistant(`Answer ${turn}.${' word'.repeat(300)}`),
+    ]).flat();
+    // Summaries begin with the second call.
+    for (const question of ['And?', 'And then?']) {
+      const answer = telling(`${question} ${app}`);
+      // A summary gets no answer, so that no second one takes an answer of the next test.
+      model.next.splice(0, 1, function serve(seen) {
+        model.next.push(serve);
+        if (seen.body['model'] === 'local') say(seen, answer, { tokens: undefined });
+      });
+      messages.push(user(question));
+      const response = await call(url, 'POST', { model: 'local', messages }, headers);
+      assert.equal(response.status, 200, response.text);
+      messages.push(assistant(answer));
+    }
+  }
+  const isSummarised = (app: string) =>
+    model.seen.some(
+      ({ body, text }) => body['model'] === 'gpt-4o-mini' && text.includes(`at ${app}.`),
+    );
+
+  await chat('spent', { cost: 1 });
+  for (const node of [first, second, third])
+    await until('the limit', async () => (await embed('spent', { node })).status === 429);
+  await chatForFree('spent');
+  await chatForFree('thrifty');
+  await until("the later chat's summary", () => isSummarised('thrifty'));
+  assert.equal(isSummarised('spent'), false);
 });
 
 test('without a quorum, the local bill and the unbilled calls reach the limit together', async () => {

@@ -89,9 +89,13 @@ rule('a budget that was set holds, with a warning if it may cost a task', async 
     `OUT-${i} ${words(500)}`,
   ]);
   const texts = ['TASK-1', ...steps];
-  const { headers } = await chat.ask(texts, 'Done', { 'fastpaca-budget': '1000' });
+  const keyed = { 'fastpaca-budget': '1000', 'idempotency-key': chat.name };
+  const { headers } = await chat.ask(texts, 'Done', keyed);
   assert.match(headers.get('fastpaca-warning') ?? '', /agent's task/);
   assert.deepEqual(namesIn(gateway.model.seen.at(-1)?.text ?? ''), ['OUT-4']);
+  const replay = await chat.send(texts, () => assert.fail('the model was asked again'), keyed);
+  gateway.model.next.length = 0;
+  assert.equal(replay.headers.get('fastpaca-warning'), headers.get('fastpaca-warning'));
   assert.deepEqual(await chat.stored(), [[...texts, 'Done']]);
 });
 
