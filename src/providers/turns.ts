@@ -254,7 +254,9 @@ export class TurnBuilder {
     const isUnpaired = role === PartRole.none || isApproval(kind) || kind === 'mcp_call' || (this.dialect.keepsSpelling === true && isServedWithoutId(part));
     // Where an answer consists of items, its blocks return within their message item.
     const isOwnBlock = isAnswer && role === PartRole.none && this.format.itemsOf === undefined && message.isOwn(part);
-    if (isOwnBlock || (isAnswer && isUnpaired && this.format.isVerbatim?.(part) === true && !(kind === 'mcp_call' && origin.isDetached))) {
+    const isVerbatim = isAnswer && isUnpaired && this.format.isVerbatim?.(part) === true;
+    const isDetachedCall = kind === 'mcp_call' && origin.isDetached;
+    if (isOwnBlock || (isVerbatim && !isDetachedCall)) {
       this.push(message, { type: 'verbatim', part, origin });
     } else if (kind === 'mcp_call') {
       this.addCall(message, { ...part, role: PartRole.both, callId: stringOf(part.value, 'id') }, origin);

@@ -1,6 +1,6 @@
 /** Tool calls and their results in the fields beside the content of a message. */
-import { stringFrom } from '../../../src/base/json.ts';
 import { isDeepStrictEqual } from 'node:util';
+import { stringFrom } from '../../../src/base/json.ts';
 import {
   classifyPart,
   INPUT_FIELDS,

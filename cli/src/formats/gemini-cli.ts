@@ -2,8 +2,8 @@
  * Sessions of the Gemini CLI: one object, or a log that lists a message again when it has grown.
  * Each listing adds only what is new, so a session that continues can be imported again.
  */
-import { stringFrom } from '../../../src/base/json.ts';
 import { createHash } from 'node:crypto';
+import { stringFrom } from '../../../src/base/json.ts';
 import { readChatMessage } from './chat-messages.ts';
 import { scalarsOf } from './conversations.ts';
 import {

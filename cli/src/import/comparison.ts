@@ -1,6 +1,6 @@
 /** Decides whether two conversations with the same id are copies of each other. */
-import { stringFrom } from '../../../src/base/json.ts';
 import { isDeepStrictEqual } from 'node:util';
+import { stringFrom } from '../../../src/base/json.ts';
 import { asTyped } from '../../../src/messages/native-parts.ts';
 import { CHAT_FIELDS } from '../../../src/messages/part-types.ts';
 import { itemsOfMessage } from '../../../src/providers/index.ts';

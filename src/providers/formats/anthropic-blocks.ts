@@ -63,10 +63,8 @@ export function resultBlock(call: Call, sent: Sent): string {
     return part.kind === 'search_result' ? contentBlock(item, sent) : asStored(part);
   });
   // An error's content must be text alone.
-  const error =
-    failed && content.every((item) => item.type === 'text' && !isOwnPart(item))
-      ? ',"is_error":true'
-      : '';
+  const isPlainText = (item: Content): boolean => item.type === 'text' && !isOwnPart(item);
+  const error = failed && content.every(isPlainText) ? ',"is_error":true' : '';
   const isText =
     content.length === 1 &&
     first?.type === 'text' &&
