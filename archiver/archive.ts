@@ -27,6 +27,7 @@ import { MissingRows } from './repair/missing-rows.ts';
 import { Repair } from './repair/repair.ts';
 import { rewrite } from './repair/rewrite.ts';
 import { ArchiveSearch } from './search.ts';
+import { ArchiveVectors } from './vectors/vectors.ts';
 import { stillMsOf, tickMsOf, WatchLoop } from './watch-loop.ts';
 
 /** Erasures in one transaction. */
@@ -36,6 +37,7 @@ const NOT_JOINED = 'This node has not joined its cluster yet. Try again later.';
 export class Archive {
   readonly reader: ArchiveReader;
   readonly search: ArchiveSearch;
+  readonly vectors: ArchiveVectors;
   readonly flushes: FlushLoop;
   readonly images: ImageStore;
   readonly watch: Watch;
@@ -96,6 +98,8 @@ export class Archive {
       indexer: provedClient(writers),
       isUpToDate: () => this.#isUpToDate({ store, cluster, node }),
     });
+    const migrate = config.migrateOnBoot;
+    this.vectors = new ArchiveVectors({ reads: pools.reads, writers, watch, migrate });
     this.flushes = new FlushLoop(options, {
       pool: pools.writes,
       watch,

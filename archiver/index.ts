@@ -36,6 +36,9 @@ export type { ArchiveState, NodeReport } from './positions/node-report.ts';
 export { ackedHere } from './positions/up-to-date.ts';
 export { applyToRecord, isOwnPosition, type ArchiveRecord, type RecordCommand } from './positions/record.ts';
 export { FAULTS, type Fault } from './positions/verdict.ts';
+export type { NearVector, VectorScope } from './vectors/nearest.ts';
+export type { VectorModel, WaitingMessage } from './vectors/queue.ts';
+export type { ArchiveVectors } from './vectors/vectors.ts';
 export { STILL_MS_MAX } from './watch-loop.ts';
 export { connectionWarnings, type Archive, type ArchiveCluster, type ArchiveFiller, type ArchiveOptions };
 

@@ -3,11 +3,16 @@ import { recall, store, type Sample } from './locomo.ts';
 
 const FIRST = 10;
 
-export async function measureHits(url: string, samples: readonly Sample[]): Promise<void> {
+export async function measureHits(
+  url: string,
+  samples: readonly Sample[],
+  embedded: () => Promise<void>,
+): Promise<void> {
   const results: boolean[][] = [];
   for (const [index, { sessions, questions }] of samples.entries()) {
     const user = `u-${index}`;
     await store(url, user, sessions);
+    await embedded();
     const hits: boolean[] = [];
     for (const { text, evidence } of questions) {
       const { passages } = await recall(url, { q: text, 'metadata.user_id': user });

@@ -18,7 +18,12 @@ interface Window {
     readonly parts: readonly { text: string }[];
   }[];
   readonly used_tokens: number;
-  readonly recalled?: { readonly seqs: readonly number[]; readonly complete: boolean };
+  readonly recalled?: {
+    readonly seqs: readonly number[];
+    readonly tokens: number;
+    readonly complete: boolean;
+    readonly meaning?: boolean;
+  };
 }
 
 async function post(url: string, body: object): Promise<void> {
@@ -47,18 +52,27 @@ async function windowFor(context: string, question: string) {
   const { text } = await call(`${context}/context`);
   const ms = performance.now() - began;
   const window: Window = JSON.parse(text);
-  if (!(window.used_tokens <= BUDGET)) throw new Error(text.slice(-300));
+  if (!(window.used_tokens <= BUDGET) || window.recalled?.meaning === false)
+    throw new Error(text.slice(-300));
   return { window, ms };
 }
 
 /** Each conversation is one context, and each question follows its last turn. */
-export async function measureEvidence(url: string, samples: readonly Sample[]): Promise<void> {
-  for (const recall of [0, RECALL]) {
+export async function measureEvidence(
+  url: string,
+  samples: readonly Sample[],
+  embedded: () => Promise<void>,
+): Promise<void> {
+  for (const recall of [0, RECALL, 2 * RECALL]) {
     const results: boolean[][] = [];
+    const ofRare: boolean[] = [];
+    const tokens: number[] = [];
     for (const [index, { sessions, questions }] of samples.entries()) {
       const context = `${url}/v1/contexts/c-${recall}-${index}`;
       const turns = sessions.flat();
       await fill(context, turns, { recall, isOneByOne: true });
+      await embedded();
+      const rare = rareWordsOf(turns);
       const hits: boolean[] = [];
       for (const { text, evidence } of questions) {
         const { window } = await windowFor(context, text);
@@ -70,14 +84,33 @@ export async function measureEvidence(url: string, samples: readonly Sample[]): 
         const whole = seqs
           .flatMap((seq) => turns[seq - 1] ?? [])
           .filter(({ content }) => shown.includes(bare(content)));
-        hits.push(evidence.every((id) => whole.some((turn) => turn.id === id)));
+        const isHit = evidence.every((id) => whole.some((turn) => turn.id === id));
+        const namesRareWord = (id: string) => wordsOf(text).some((word) => rare.get(word) === id);
+        hits.push(isHit);
+        if (evidence.every(namesRareWord)) ofRare.push(isHit);
+        tokens.push(window.recalled?.tokens ?? 0);
         await post(`${context}/rewind`, { to_seq: turns.length });
       }
       results.push(hits);
     }
     console.log(`token_budget ${BUDGET}, recall_tokens ${recall}:`);
     printShares(results);
+    console.log(`with a rare word: ${ofRare.filter(Boolean).length} of ${ofRare.length}`);
+    console.log(`median of recalled tokens: ${median(tokens)}`);
   }
+}
+
+function wordsOf(text: string): string[] {
+  return text.toLowerCase().match(/\w+/g) ?? [];
+}
+
+/** For each word, the id of the only turn that has it; '' if several do. */
+function rareWordsOf(turns: readonly Turn[]): Map<string, string> {
+  const ids = new Map<string, string>();
+  for (const { id, content } of turns) {
+    for (const word of new Set(wordsOf(content))) ids.set(word, ids.has(word) ? '' : id);
+  }
+  return ids;
 }
 
 function bare(text: string): string {

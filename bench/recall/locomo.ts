@@ -63,10 +63,11 @@ interface Recalled {
   readonly passages: readonly { context: string; messages: readonly { seq: number }[] }[];
 }
 
-/** Throws unless the whole scope was searched. */
+/** Throws unless the whole scope was searched, and by meaning if the node has a model. */
 export async function recall(url: string, query: Record<string, string>): Promise<Recalled> {
   const { text } = await call(`${url}/v1/recall?${new URLSearchParams(query)}`);
   const answer = JSON.parse(text);
-  if (answer.searched?.complete !== true) throw new Error(text.slice(-300));
+  if (answer.searched?.complete !== true || answer.meaning === false)
+    throw new Error(text.slice(-300));
   return answer;
 }

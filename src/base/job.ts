@@ -20,6 +20,7 @@ export const JOB_NAMES = [
   'summaries',
   'scrubber',
   'backup',
+  'vectors',
 ] as const;
 export const JOB_STATES = ['ok', 'behind', 'failing', 'off'] as const;
 export type JobName = (typeof JOB_NAMES)[number];
@@ -68,6 +69,11 @@ export class Job<Name extends string = JobName> {
 
   get isClosed(): boolean {
     return this.#closing.signal.aborted;
+  }
+
+  /** Aborted by `close`. */
+  get signal(): AbortSignal {
+    return this.#closing.signal;
   }
 
   get backlog(): number {

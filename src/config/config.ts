@@ -9,7 +9,7 @@ import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
 import { headerListProblem } from './upstream-headers.ts';
-import { endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withoutCallPath, withV1, type Endpoint } from './upstream-settings.ts';
+import { EMBEDDING_SETTINGS, endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withoutCallPath, withV1, type EmbeddingSettings, type Endpoint } from './upstream-settings.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -125,6 +125,9 @@ export const VARIABLES = {
   FASTPACA_GATEWAY_CALLS: { defaultText: '2048', meaning: 'Calls of the gateway that this node has under way at once. One client or tenant gets half.' },
   FASTPACA_SUMMARY_MODEL: { defaultText: '', meaning: "Model that writes summaries. Unset: each context's model, or else the upstream's only one." },
   FASTPACA_SUMMARY_CONCURRENCY: { defaultText: '8', meaning: 'Calls for summaries that this node has under way at once.' },
+  FASTPACA_EMBEDDING_MODEL: { defaultText: '', meaning: 'Model with which recall finds by meaning. It gets the texts of all messages, and needs an archive with pgvector. Unset: recall goes by words.' },
+  FASTPACA_EMBEDDING_URL: { defaultText: '', meaning: "Base URL of that model's server, with OpenAI's API. Unset: FASTPACA_UPSTREAM_URL.", isSecret: true },
+  FASTPACA_EMBEDDING_KEY: { defaultText: '', meaning: "Key of that server. Unset: FASTPACA_UPSTREAM_KEY, but only for the upstream's URL.", isSecret: true, refuseEmpty: true },
 } as const satisfies Readonly<Record<string, Variable>>;
 
 type VariableName = keyof typeof VARIABLES;
@@ -206,10 +209,15 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     archiver: archiverConfig(from, env),
     webhook: webhookConfig(from),
     upstream: upstreamConfig(from),
+    /** null: recall goes by words. */
+    embedding: embeddingConfig(from),
   });
+  if (config.embedding !== null && config.archiver === null) {
+    throw new ConfigError('FASTPACA_EMBEDDING_MODEL', 'FASTPACA_EMBEDDING_MODEL needs the archive, which keeps the vectors. Set FASTPACA_ARCHIVER_ENABLED=true and DATABASE_URL.');
+  }
   const keyed = endpointsOf(config.upstream).find(({ key }) => key !== null);
-  if (keyed !== undefined && isOpen(config) && !isLoopback(host)) {
-    const { key } = UPSTREAM_SETTINGS[keyed.api];
+  if ((keyed !== undefined || config.embedding?.key) && isOpen(config) && !isLoopback(host)) {
+    const { key } = keyed === undefined ? EMBEDDING_SETTINGS : UPSTREAM_SETTINGS[keyed.api];
     const message = `Anyone who reaches ${host} could spend ${key}. Set FASTPACA_API_KEY, or FASTPACA_HOST=127.0.0.1.`;
     throw new ConfigError('FASTPACA_API_KEY', message, key);
   }
@@ -292,7 +300,7 @@ function otlpEndpoint(from: Reader): string | null {
 function upstreamConfig(from: Reader) {
   const openai = endpoint(from, UPSTREAM_SETTINGS.openai);
   const anthropic = endpoint(from, UPSTREAM_SETTINGS.anthropic);
-  const summaryModel = from.optional('FASTPACA_SUMMARY_MODEL', /^(?!["'])[!-~]{1,256}$/, 'the name of a model, without spaces');
+  const summaryModel = modelName(from, 'FASTPACA_SUMMARY_MODEL');
   const summaryConcurrency = from.integer('FASTPACA_SUMMARY_CONCURRENCY', 1, 1024);
   const timeoutMs = from.integer('FASTPACA_UPSTREAM_TIMEOUT_MS', 100, 86_400_000);
   const callsMax = from.integer('FASTPACA_GATEWAY_CALLS', 1, 100_000);
@@ -304,6 +312,23 @@ function upstreamConfig(from: Reader) {
   }
   const second = anthropic && { anthropic: Object.freeze({ ...anthropic, url: withV1(anthropic.url) }) };
   return Object.freeze({ url: openai?.url ?? null, key: openai?.key ?? null, ...second, headers, summaryModel, summaryConcurrency, timeoutMs, callsMax });
+}
+
+function modelName(from: Reader, name: VariableName): string | null {
+  return from.optional(name, /^(?!["'])[!-~]{1,256}$/, 'the name of a model, without spaces');
+}
+
+/** The upstream's key goes to no other URL. */
+function embeddingConfig(from: Reader): EmbeddingSettings | null {
+  const model = modelName(from, 'FASTPACA_EMBEDDING_MODEL');
+  if (model === null) return null;
+  const hasOwnUrl = from.given(EMBEDDING_SETTINGS.url) !== null;
+  const upstream = endpoint(from, UPSTREAM_SETTINGS.openai);
+  if (!hasOwnUrl && upstream === null) throw missing(EMBEDDING_SETTINGS.url, 'FASTPACA_EMBEDDING_MODEL');
+  const names = { ...EMBEDDING_SETTINGS, ...(!hasOwnUrl && { url: UPSTREAM_SETTINGS.openai.url }) };
+  const { url, key } = endpoint(from, names) as Endpoint;
+  if (key !== null || url !== upstream?.url) return Object.freeze({ model, url, key, names });
+  return Object.freeze({ model, ...upstream, names: UPSTREAM_SETTINGS.openai });
 }
 
 function endpoint(from: Reader, names: Record<'url' | 'key', VariableName>): Endpoint | null {

@@ -13,6 +13,11 @@ export const UPSTREAM_SETTINGS = {
   },
 } as const satisfies Record<ModelApi, object>;
 
+export const EMBEDDING_SETTINGS = {
+  url: 'FASTPACA_EMBEDDING_URL',
+  key: 'FASTPACA_EMBEDDING_KEY',
+} as const;
+
 export type SettingNames = Readonly<{ url: string; key: string; option?: string }>;
 
 export interface Endpoint {
@@ -25,6 +30,12 @@ export interface ApiEndpoint extends Endpoint {
   readonly api: ModelApi;
 }
 
+export interface EmbeddingSettings extends Endpoint {
+  readonly model: string;
+  /** The settings that have given the URL and the key. */
+  readonly names: SettingNames;
+}
+
 interface Upstreams {
   readonly url: string | null;
   readonly key: string | null;
@@ -33,7 +44,7 @@ interface Upstreams {
 
 export const UPSTREAM_URLS = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
 export const UPSTREAM_KEY = /^(?!["'])[!-~]+$/;
-const CALL_PATH = /(?:\/chat\/completions|(?<=\/v1)\/(?:responses|messages))\/*$/;
+const CALL_PATH = /(?:\/chat\/completions|(?<=\/v1)\/(?:responses|messages|embeddings))\/*$/;
 
 export function isUpstreamUrl(url: string): boolean {
   if (url === ECHO) return true;

@@ -93,7 +93,7 @@ export class Gateway {
 
   /** A call such as for a count of tokens that names a stored conversation. The upstream gets its window. */
   async passOnAfter(path: string, call: ModelCall, context: string): Promise<void> {
-    const conversation = new StoredConversation(this.#options.store, context, call.client);
+    const conversation = new StoredConversation(this.#options, context, call.client);
     const info = await conversation.info();
     if (info === null) throw contextNotFound(context);
     const { upstream } = await this.#partsOf(call);
@@ -108,7 +108,7 @@ export class Gateway {
   /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */
   async response(context: string, id: string, client: ClientName) {
     const { store } = this.#options;
-    const conversation = new StoredConversation(store, context, client);
+    const conversation = new StoredConversation(this.#options, context, client);
     const { last, seqs } = await conversation.response(id);
     const response = responses.responseOf(await conversation.answerEndingWith(last));
     // Oldest first, so that a repeated call still finds the receipt.

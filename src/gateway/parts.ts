@@ -3,6 +3,7 @@ import { ApiError } from '../base/errors.ts';
 import type { Pacer } from './pacer.ts';
 import type { LruCache } from '../base/lru-cache.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
+import type { Reads } from '../reads/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { Call, ModelCall } from './call.ts';
 import type { Recipe } from './end/receipt.ts';
@@ -15,6 +16,8 @@ export interface GatewayParts extends CallParts {
   readonly metrics: Pick<Metrics, 'modelCalled'> & { readonly callsUnstored: { inc(): void } };
   /** Takes work that outlasts its answer, so that a stop waits for it. It must not reject. */
   readonly later: (work: Promise<unknown>) => void;
+  /** Absent without an embedding model. */
+  readonly windows?: Reads | undefined;
   readonly sender: Sender;
   readonly pacer: Pacer;
   readonly omissions: OmissionMemory;

@@ -2,8 +2,7 @@
 import { createParser } from 'eventsource-parser';
 import { isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
-import { isMeasured } from '../contexts/index.ts';
-import { CallMeter, warnUnrecorded, type CallOutcome } from '../models/index.ts';
+import { CallMeter, recordInLedger, withInputTokens } from '../models/index.ts';
 import type { Call } from './call.ts';
 import { maskedAnswer } from './relay/masked-answer.ts';
 import { openai } from './protocols/openai.ts';
@@ -55,7 +54,8 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   // A GET, such as for the list of models, makes nothing.
   if (call.body !== null) {
     const mayBeFree = protocol === null && !isCounted;
-    const recording = recordWithoutContext(parts, { call, meter, outcome, mayBeFree });
+    const ledger = { tenant: call.tenant, app: call.appName };
+    const recording = recordInLedger(parts, { ledger, meter, outcome, mayBeFree });
     parts.later(recording);
     await within(RECORD_WAIT_MS, recording, undefined);
   }
@@ -74,15 +74,6 @@ function lastUsageEvent(body: Buffer): JsonObject {
   return last;
 }
 
-/** Servers that rerank or embed may count only a total, all of which is input. */
-function withInputTokens(response: JsonObject): JsonObject {
-  const { usage } = response;
-  if (!isObject(usage)) return response;
-  const counts = Object.keys(usage).filter((name) => name.endsWith('_tokens'));
-  if (counts.join() !== 'total_tokens') return response;
-  return { ...response, usage: { ...usage, prompt_tokens: usage['total_tokens'] } };
-}
-
 /** Empty for a body that is no JSON object, such as audio. */
 function recordedMembers(body: Buffer): JsonObject {
   if (!/^\s*\{/.test(body.toString('latin1', 0, BEGINNING_BYTES))) return {};
@@ -93,34 +84,4 @@ function recordedMembers(body: Buffer): JsonObject {
       return [name, span && parseOr(body.toString('utf8', span.start, span.end), null)];
     }),
   );
-}
-
-interface Recording {
-  readonly call: Pick<Call, 'tenant' | 'appName'>;
-  readonly meter: CallMeter;
-  readonly outcome: CallOutcome;
-  /** Without a usage or a charge it is not billed, such as a count of tokens. */
-  readonly mayBeFree: boolean;
-  /** The store has just failed, so no write is waited for. */
-  readonly isQueued?: boolean;
-}
-
-/** Never rejects. */
-export async function recordWithoutContext(
-  { unbilled, logger }: GatewayParts,
-  { call, meter, outcome, mayBeFree, isQueued = false }: Recording,
-): Promise<void> {
-  try {
-    meter.notePayer(call.tenant, call.appName);
-    const report = await meter.report(outcome, null);
-    await meter.spend(report);
-    meter.count(report);
-    const hasUsage = isObject(outcome.response['usage']) || isMeasured(report);
-    if (outcome.isRefused || (mayBeFree && !hasUsage)) return;
-    const ledger = { tenant: call.tenant, app: call.appName };
-    if (isQueued) unbilled.add(report, ledger);
-    else await unbilled.write(report, ledger);
-  } catch (error) {
-    warnUnrecorded(logger, error);
-  }
 }

@@ -11,13 +11,19 @@ import { ApiError } from '../base/errors.ts';
 import { reasonOf } from '../base/job.ts';
 import { within } from '../base/pause.ts';
 import { plainId, type Usage } from '../contexts/index.ts';
-import { persist, type CallMeter, type CallOutcome, type OpenCall } from '../models/index.ts';
+import {
+  persist,
+  type CallMeter,
+  type CallOutcome,
+  type OpenCall,
+  recordInLedger,
+} from '../models/index.ts';
 import { beginCall, findingsOf, type OpenAside } from './begin/begin.ts';
 import type { OpenTurn } from './begin/turn.ts';
 import { storeEnd } from './end/turn-end.ts';
 import type { Findings, Replay } from './find/finding.ts';
 import type { RunningCall } from './parts.ts';
-import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
+import { RECORD_WAIT_MS } from './pass-on.ts';
 import { promptTokensOf } from './plan/payer.ts';
 import type { StoreWait } from './store-wait.ts';
 import { Attempts } from './send/attempts.ts';
@@ -162,8 +168,9 @@ export class StoredCall {
     const { parts, call } = this.#running;
     const isQueued = error === undefined;
     if (isQueued) parts.metrics.callsUnstored.inc();
-    const recording = { call, meter: this.#meter, outcome, mayBeFree: false, isQueued };
-    await within(RECORD_WAIT_MS, recordWithoutContext(parts, recording), undefined);
+    const ledger = { tenant: call.tenant, app: call.appName };
+    const recording = { ledger, meter: this.#meter, outcome, isQueued };
+    await within(RECORD_WAIT_MS, recordInLedger(parts, recording), undefined);
     return error;
   }
 

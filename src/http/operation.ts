@@ -16,7 +16,7 @@ import type { Recall, Search } from '../search/index.ts';
 import { toJson, type ReadAnswer } from '../queries/index.ts';
 import type { StreamServer } from '../streams/index.ts';
 import type { Gateway } from '../gateway/index.ts';
-import type { UpstreamReport } from '../models/index.ts';
+import type { RecallByMeaning, UpstreamReport } from '../models/index.ts';
 import type { Apps } from '../config/apps.ts';
 import type { Config } from '../config/config.ts';
 import type { ErrorCode } from '../base/errors.ts';
@@ -194,6 +194,8 @@ export interface RouteDeps {
   readonly logger: Logger;
   /** Absent without an upstream. */
   readonly gateway?: Gateway | null;
+  /** Absent without an embedding model. */
+  readonly meaning?: RecallByMeaning | null;
   readonly dailySpend?: DailySpend;
   readonly checkUpstream?: (() => Promise<UpstreamReport>) | null;
 }

@@ -25,6 +25,8 @@ interface JobParts extends NodeParts, NodeArchive {
   readonly leads: (group: GroupId) => boolean;
   /** Null on a node that writes no summaries. The caller closes it. */
   readonly summaries: { readonly job: Job; takeOver(group: GroupId): void } | null;
+  /** Absent without an embedding model. */
+  readonly vectorJob?: { readonly job: Job; start(): void } | undefined;
 }
 
 export class Jobs {
@@ -70,6 +72,7 @@ export class Jobs {
     this.cooling?.open();
     if (this.cooling !== null) this.#parts.storage.reclaimer.start();
     this.#parts.archive?.start(clusterId);
+    this.#parts.vectorJob?.start();
   }
 
   /** This node has become leader of the group. */
@@ -99,7 +102,7 @@ export class Jobs {
   }
 
   reports(): JobReport[] {
-    const { archiveControl, summaries, storage } = this.#parts;
+    const { archiveControl, summaries, storage, vectorJob } = this.#parts;
     return [
       archiveControl.jobReport(),
       this.expiry.job.report(),
@@ -107,6 +110,7 @@ export class Jobs {
       this.webhook?.job.report() ?? jobOff('webhook'),
       summaries?.job.report() ?? jobOff('summaries'),
       storage.scrubber.job.report(),
+      ...(vectorJob === undefined ? [] : [vectorJob.job.report()]),
     ];
   }
 
@@ -128,6 +132,7 @@ export class Jobs {
       this.sweeper.job.close(),
       this.expiry.job.close(),
       this.cooling?.job.close(),
+      this.#parts.vectorJob?.job.close(),
       // With the jobs, because it cancels the statements for which they may wait.
       this.#parts.archive?.close(),
     ]);

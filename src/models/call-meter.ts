@@ -55,6 +55,15 @@ export function brokenOff({ code, fields }: ApiError, response: JsonObject | nul
   return { ...paid, status: hasRunOut ? 'lost' : 'stopped' };
 }
 
+/** Servers that rerank or embed may count only a total, all of which is input. */
+export function withInputTokens(response: JsonObject): JsonObject {
+  const { usage } = response;
+  if (!isObject(usage)) return response;
+  const counts = Object.keys(usage).filter((name) => name.endsWith('_tokens'));
+  if (counts.join() !== 'total_tokens') return response;
+  return { ...response, usage: { ...usage, prompt_tokens: usage['total_tokens'] } };
+}
+
 export class CallMeter {
   readonly id: string;
   readonly #parts: MeterParts;

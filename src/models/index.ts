@@ -1,6 +1,7 @@
 /**
  * The only room that calls a model: the client of the operator's upstream, the records of its calls,
- * and summaries. Nothing below it waits for a model, and a node without an upstream does not load it.
+ * summaries and embeddings. Nothing below it waits for a model, and a node without a model server
+ * does not load it.
  */
 import type { Config } from '../config/config.ts';
 import { endpointsOf } from '../config/upstream-settings.ts';
@@ -14,7 +15,16 @@ import type { Upstream } from './upstream.ts';
 
 export { withReaders } from './answer-body.ts';
 export { AppUpstreams } from './app-upstreams.ts';
-export { brokenOff, CallMeter, completed, refused, type CallOutcome } from './call-meter.ts';
+export {
+  brokenOff,
+  CallMeter,
+  completed,
+  refused,
+  withInputTokens,
+  type CallOutcome,
+} from './call-meter.ts';
+export { recordInLedger } from './ledger-record.ts';
+export { loadMeaning, type RecallByMeaning } from './meaning/open.ts';
 export { OpenCall, withoutAnswer, type CallParts } from './open-call.ts';
 export type { ContentRefusal, Medium } from './content-refusal.ts';
 export { persist } from './persist.ts';

@@ -2,6 +2,7 @@
 export { withLinks, withTextsAndLinks } from './attachment-links.ts';
 export * from './cursor.ts';
 export * from './id-scope.ts';
+export * from './meaning.ts';
 export * from './queries.ts';
 export {
   calibrationRatio,
@@ -17,4 +18,5 @@ export {
   withItems,
 } from './render.ts';
 export * from './reply-errors.ts';
-export { contextInfo, type ContextInfo, type OpenDraft, type WindowFields } from './values.ts';
+export { contextInfo } from './values.ts';
+export type { AppLabels, ContextInfo, OpenDraft, WindowFields } from './values.ts';

@@ -2,6 +2,7 @@
 import type { SeqRanges } from '../base/seq-ranges.ts';
 import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn, AuthoredCursor, AuthoredQuery, Share } from '../contexts/index.ts';
 import type { IdScope } from './id-scope.ts';
+import type { MeaningFields, TurnMeaning } from './meaning.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
 import type { ContextInfo, OpenDraft, WindowFields } from './values.ts';
 
@@ -29,6 +30,8 @@ export interface WindowSelection extends ProjectionQuery {
   readonly asSpelt?: boolean;
   /** Set by the replica that reads, after an answer with `needs`. */
   readonly recalled?: Recalled;
+  /** Absent: recall goes by words. Unless it is that of the window's turn, the caller gets an answer with `needs`. */
+  readonly meaning?: TurnMeaning | 'wanted';
 }
 
 /** Asks for values in place of JSON. Nodes of earlier releases ignore it and answer with the whole body. */
@@ -210,6 +213,10 @@ export interface RecallNeed extends Pick<RecallTurn, 'seq' | 'shown' | 'tokens'>
   /** Changes whenever a message that is stored already does. */
   readonly state: string;
   readonly question: string;
+  /** As an embedding model gets it. */
+  readonly shortQuestion: string;
+  /** Names the question within its context, whatever else changes. */
+  readonly turn: string;
   /** Null unless messages have changed since the version of the read. */
   readonly atVersion: number | null;
 }
@@ -222,6 +229,7 @@ export interface Passages {
   readonly seqs: readonly number[];
   /** All earlier messages were searched. */
   readonly isComplete: boolean;
+  readonly meaning?: MeaningFields | undefined;
 }
 
 export interface Recalled extends Passages {

@@ -25,6 +25,9 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly policy: { readonly strategy: Strategy; readonly config?: JsonObject };
 }
 
+/** The fields of a context that tell its application. */
+export type AppLabels = Pick<ContextInfo, 'metadata' | 'retained' | 'app'>;
+
 export interface OpenDraft {
   readonly draft: string;
   readonly metadata: JsonObject;

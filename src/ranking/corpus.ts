@@ -6,9 +6,10 @@
 import { crc32 } from 'node:zlib';
 import { firstWhere } from '../base/binary-search.ts';
 import { holds, type SeqRanges } from '../base/seq-ranges.ts';
-import type { TimeRange } from '../queries/index.ts';
+import type { NearPiece, TimeRange } from '../queries/index.ts';
+import { nearnessBySpan } from './embedded-pieces.ts';
 import { bufferOf, lineAt, lineStarts, partsOf, plainTextOf } from './lines.ts';
-import { seqOf, speakerOf, timeOf, type Slice } from './lines.ts';
+import { seqAt, seqOf, speakerOf, timeOf, type Slice } from './lines.ts';
 import type { Terms } from './terms.ts';
 import {
   mayBeCopy,
@@ -31,6 +32,7 @@ export interface Log {
   readonly window: SeqRanges;
   /** For each slice, what an index tells of it. */
   readonly known?: readonly (KnownSlice | undefined)[];
+  readonly near?: readonly NearPiece[] | undefined;
 }
 
 export interface KnownSlice {
@@ -70,6 +72,7 @@ interface Source {
   readonly offsets: number[];
   /** By position in the slice. */
   readonly matches: Map<number, Matches>;
+  readonly nearness: Map<number, number>;
   /** By their offset. */
   readonly lines: Map<number, Line>;
   /** Position of the first piece. */
@@ -89,6 +92,8 @@ interface Line {
 export class Corpus {
   /** By position, ascending. */
   readonly matches = new Map<number, Matches>();
+  /** Of the pieces that are near the question's meaning, by position. */
+  readonly nearness = new Map<number, number>();
   readonly searched = { contexts: 0, complete: true };
   readonly #terms: Terms;
   readonly #read: MessageReader;
@@ -119,6 +124,7 @@ export class Corpus {
       for (const source of sources.toReversed()) {
         source.start = corpus.end;
         for (const [at, matches] of source.matches) corpus.matches.set(source.start + at, matches);
+        for (const [at, value] of source.nearness) corpus.nearness.set(source.start + at, value);
         for (let i = 0; i < source.offsets.length; i++) corpus.#sources.push(source);
       }
       corpus.#sources.push(null);
@@ -159,17 +165,44 @@ export class Corpus {
   #sourceOf(log: Log, slice: Slice, known: KnownSlice | undefined): Source {
     const bytes = bufferOf(slice.lines);
     const [matches, lines] = [new Map(), new Map()];
-    const source: Source = { log, bytes, offsets: [], matches, lines, start: 0 };
+    const source: Source = {
+      log,
+      bytes,
+      offsets: [],
+      matches,
+      nearness: new Map(),
+      lines,
+      start: 0,
+    };
+    const nearBySeq = Map.groupBy(log.near ?? [], ({ seq }) => seq);
     const offsets = this.#isLate() ? [] : (known?.offsets ?? lineStarts(slice));
     for (let number = 0; number < offsets.length; number++) {
       const offset = offsets[number] ?? 0;
       const told = known === undefined ? null : known.found.get(number);
+      const first = source.offsets.length;
       for (const found of told === null ? this.#search(source, offset) : [told ?? null]) {
         if (found !== null) matches.set(source.offsets.length, found);
         source.offsets.push(offset);
       }
+      const near = nearBySeq.size === 0 ? undefined : nearBySeq.get(seqAt(bytes, offset));
+      if (near !== undefined && !this.#isLate()) this.#addNear(source, first, near);
     }
     return source;
+  }
+
+  /** For the last message so far, whose pieces begin at `first`. Each then has a position, as after a match. */
+  #addNear(source: Source, first: number, near: readonly NearPiece[]): void {
+    const offset = source.offsets[first] ?? 0;
+    const text = lineAt(source.bytes, offset);
+    const line = lineIn(source, offset);
+    line.spans ??= spansOf(
+      line.context,
+      this.#read(text, (length) => length > LONG_LENGTH),
+    );
+    while (source.offsets.length < first + line.spans.length) source.offsets.push(offset);
+    for (const [index, nearness] of nearnessBySpan(text, line.spans, near)) {
+      source.nearness.set(first + index, nearness);
+    }
   }
 
   /** Parsing is most of the cost, so short plain messages and those without a term are spared. */

@@ -1,4 +1,5 @@
 /** Finds and ranks the passages of a conversation that match a text, on worker threads. Reads no rows. */
+export { isEmbeddable, type EmbeddedPiece } from './embedded-pieces.ts';
 export { partsOf, speakerOf, timeOf } from './lines.ts';
 export type { LogSlice } from './passage-text.ts';
 export type { FoundMessage, SliceSearch } from './snippets.ts';

@@ -4,6 +4,7 @@ import { speakerNamed, type Speaker } from '../messages/roles.ts';
 import type { TimeRange } from '../queries/index.ts';
 
 const LINE_END = 0x0a;
+const COMMA = 0x2c;
 const SEQ_KEY = '{"seq":';
 const ROLE_KEY = '"role":"';
 const PARTS_KEY = '"parts":';
@@ -64,6 +65,11 @@ export function timeOf(line: string): string {
 
 export function seqOf(line: string): number {
   return Number(line.slice(SEQ_KEY.length, line.indexOf(',')));
+}
+
+/** Of the line that starts there, without decoding it. */
+export function seqAt(lines: Buffer, start: number): number {
+  return Number(lines.toString('latin1', start + SEQ_KEY.length, lines.indexOf(COMMA, start)));
 }
 
 export function speakerOf(line: string): Speaker {

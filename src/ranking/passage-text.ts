@@ -8,7 +8,7 @@ import { shortened, type Budget } from './passages.ts';
 import { rank, type Hit, type Ranking } from './ranking.ts';
 import { Terms } from './terms.ts';
 import { textOf, type Span } from './texts.ts';
-import type { Passages } from '../queries/index.ts';
+import type { NearPiece, Passages } from '../queries/index.ts';
 import { labelOf, saidIn, type Said } from './said.ts';
 import { indexOf, lookUp, type WordIndex } from './word-index.ts';
 
@@ -33,6 +33,7 @@ export interface LogSlice {
 
 interface Search {
   readonly question: string;
+  readonly near?: readonly NearPiece[] | undefined;
   readonly shown: SeqRanges;
   /** The newest first. */
   readonly slices: readonly LogSlice[];
@@ -54,11 +55,13 @@ export function searchForWindow(search: Search, budget: Budget) {
 }
 
 function passagesOf(search: Search, budget: Budget): Passages {
-  const { question, shown, slices, ms, isAll } = search;
+  const { question, near, shown, slices, ms, isAll } = search;
   const terms = termsOf(question);
   if (terms === null) return { text: '', tokens: 0, seqs: [], isComplete: true };
   const known = slices.map(({ index }) => (index == null ? undefined : lookUp(index, terms)));
-  const logs = [{ context: '', slices: slices.map(({ lines }) => lines), window: shown, known }];
+  const logs = [
+    { context: '', slices: slices.map(({ lines }) => lines), window: shown, known, near },
+  ];
   const corpus = Corpus.search({ logs, range: ANY_TIME, ms }, terms, saidIn);
   const chosen = choose(corpus, rank(corpus, terms), budget);
   // The pieces were counted one by one.

@@ -1,6 +1,7 @@
 /** The answers of recall and read: passages whose JSON fits a budget of tokens. */
 import { ApiError } from '../base/errors.ts';
 import { holds } from '../base/seq-ranges.ts';
+import type { MeaningFields } from '../queries/index.ts';
 import { cutBefore } from './word-ends.ts';
 import { linesOf, seqOf, speakerOf, timeOf, type Slice } from './lines.ts';
 import { Corpus, type Scanned } from './corpus.ts';
@@ -19,6 +20,8 @@ const TOKEN_LENGTH = 8;
 const GLIMPSE_TOKENS = { min: 48, usual: 64, max: 256 };
 /** Matches that take less of the budget are followed by the other conversations of their time. */
 const FEW_MATCHES_SHARE = 1 / 2;
+/** Some pieces are always nearer in meaning than others. They get only so much before an overview. */
+const NEAR_SHARE = 1 / 4;
 /** Anthropic and Gemini give results of tools the user's role. */
 const TOOL_RESULT = /"(?:tool_result|functionResponse)"/;
 
@@ -36,6 +39,7 @@ interface Search extends Scanned {
   readonly isAll: boolean;
   /** Leaves out the windows of the logs. Otherwise they come last. */
   readonly hidesWindows: boolean;
+  readonly meaning?: MeaningFields | undefined;
 }
 
 export interface ReadOn extends Slice {
@@ -55,13 +59,14 @@ interface Passage {
 
 /** Throws ApiError invalid_request for a question without words, or a budget without room. */
 export function recallAnswer(search: Search, budget: Budget): string {
-  const { question, range, withMatches } = search;
+  const { question, range, withMatches, meaning } = search;
   if (question === null) return overviewAnswer(search, budget);
   const asked = new Terms(question);
   const terms = withMatches ? asked : undefined;
   const corpus = Corpus.search(search, asked);
   const searched = { ...corpus.searched, complete: corpus.searched.complete && search.isAll };
-  const { hits, weigh } = rank(corpus, asked);
+  const mayOutline = (range.since ?? range.until) !== null && !withMatches && searched.complete;
+  const { hits, isByWords, weigh } = rank(corpus, asked);
   const counted = (spans: readonly Span[], score: number): Passage => {
     return {
       spans,
@@ -71,9 +76,13 @@ export function recallAnswer(search: Search, budget: Budget): string {
   };
   /** By the position of their best piece. */
   const passages = new Map<number, Passage>();
-  let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched }));
+  let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched, ...meaning }));
   let misfits = 0;
-  for (const { at, score, span } of windowsLast(hits, corpus, search)) {
+  const hasRoom = (hit: Hit): boolean =>
+    !mayOutline || isByWords(hit) || budget.tokens - left < budget.tokens * NEAR_SHARE;
+  for (const hit of windowsLast(hits, corpus, search)) {
+    if (!hasRoom(hit)) continue;
+    const { at, score, span } = hit;
     const home = [at - 1, at + 1].find((other) => passages.get(other)?.spans.length === 1) ?? at;
     const old = passages.get(home) ?? { spans: [], score, tokens: 0 };
     const passage = counted(home < at ? [...old.spans, span] : [span, ...old.spans], old.score);
@@ -91,17 +100,17 @@ export function recallAnswer(search: Search, budget: Budget): string {
       break;
     } else if (++misfits === MISFITS_MAX) break;
   }
-  const mayOutline = (range.since ?? range.until) !== null && !withMatches && searched.complete;
   if (passages.size === 0 && mayOutline) return overviewAnswer(search, budget);
   const all = [...passages.values()].map(({ spans, score }) => passageOf(spans, score, terms));
   const used = budget.tokens - left;
   if (!mayOutline || used >= budget.tokens * FEW_MATCHES_SHARE) {
-    return answerOf(all, used, { searched });
+    return answerOf(all, used, { searched, ...meaning });
   }
   const logs = search.logs.filter(({ context }) => !all.some((one) => one.context === context));
   const others = overviewOf({ ...search, logs }, { ...budget, tokens: left });
   return answerOf([...all, ...others.passages], used + others.tokens, {
     searched: { ...searched, complete: others.isComplete },
+    ...meaning,
   });
 }
 
@@ -116,12 +125,12 @@ function* windowsLast(hits: Iterable<Hit>, corpus: Corpus, search: Search): Gene
 
 function overviewAnswer(search: Search, budget: Budget): string {
   const searched = { contexts: search.logs.length, complete: search.isAll };
-  const empty = budget.count(answerOf([], budget.tokens, { searched }));
+  const empty = budget.count(answerOf([], budget.tokens, { searched, ...search.meaning }));
   const room = { ...budget, tokens: budget.tokens - empty };
   const { passages, tokens, isComplete } = overviewOf(search, room);
   if (passages.length === 0 && !isComplete) throw tooSmall(budget);
   searched.complete &&= isComplete;
-  return answerOf(passages, empty + tokens, { searched });
+  return answerOf(passages, empty + tokens, { searched, ...search.meaning });
 }
 
 /** One passage for each conversation, the newest first. They share the budget equally. */

@@ -1,6 +1,7 @@
 /**
- * Ranks the pieces of a corpus by BM25, in which a match also counts for the pieces nearby. All
- * statistics come from the corpus, so no score depends on anything else.
+ * Ranks the pieces of a corpus by BM25, in which a match also counts for the pieces nearby. The
+ * nearness to the question's meaning is added. All statistics come from the corpus, so no score
+ * depends on anything else.
  */
 import type { Corpus, Matches } from './corpus.ts';
 import type { Terms } from './terms.ts';
@@ -17,6 +18,13 @@ const SHARES = [
 ];
 /** Without these, the user's newest question, the system prompt and repeats would fill the budget. */
 const WEIGHTS = { question: 0.8, system: 0.4, repeat: 0.3 };
+/**
+ * A piece counts with its nearness, up to `nearnessMax`, and with `base`. Pieces nearby add theirs,
+ * times `nearby` and their share. `weight` is relative to the rarity of a word that occurs once.
+ */
+const MEANING = { weight: 0.375, base: 0.2, nearnessMax: 8, nearby: 0.2 };
+/** Meaning displaces neither the best matches by words, nor those of a word that so few texts have. */
+const EXACT = { best: 3, textsMax: 5 };
 
 export interface Hit {
   /** Neighbours have consecutive positions. */
@@ -28,6 +36,8 @@ export interface Hit {
 export interface Ranking {
   /** Pieces with a match and their neighbours, the best first. */
   readonly hits: Iterable<Hit>;
+  /** False for a hit that only its meaning has brought. */
+  readonly isByWords: (hit: Hit) => boolean;
   /** Sum of the rarities of the terms that a text has. */
   readonly weigh: (text: string) => number;
 }
@@ -40,14 +50,53 @@ interface Value {
 export function rank(corpus: Corpus, terms: Terms): Ranking {
   const { weights, textCounts } = weightsOf(corpus, terms.count);
   const count = corpus.end - corpus.searched.contexts;
-  const rarities = textCounts.map((texts) => Math.log(1 + (count - texts + 0.5) / (texts + 0.5)));
+  const rarityOf = (texts: number): number => Math.log(1 + (count - texts + 0.5) / (texts + 0.5));
+  const rarities = textCounts.map(rarityOf);
   const scores = new Float64Array(corpus.end);
   for (const [term, own] of ownValuesOf(corpus, weights, terms.count).entries()) {
     addTo(scores, withNeighbours(corpus, own), rarities[term] ?? 0);
   }
+  if (corpus.nearness.size > 0) {
+    const exact = exactMatches(corpus, { scores, weights, textCounts });
+    addTo(scores, meaningValuesOf(corpus, exact), MEANING.weight * rarityOf(1));
+  }
+  const isByWords = ({ at }: Hit): boolean => around(at).some((one) => weights.has(one));
   const weigh = (text: string): number =>
     [...new Set(terms.in(text))].reduce((sum, term) => sum + (rarities[term] ?? 0), 0);
-  return { hits: hitsOf(corpus, { scores, weights }), weigh };
+  return { hits: hitsOf(corpus, { scores, weights }), isByWords, weigh };
+}
+
+/** A model cannot tell one id from another, and a new message has no vector yet. */
+function exactMatches(
+  corpus: Corpus,
+  { scores, weights, textCounts }: ReturnType<typeof weightsOf> & { scores: Float64Array },
+): number[] {
+  const isRare = (term: number): boolean => (textCounts[term] ?? 0) <= EXACT.textsMax;
+  return [...weights.keys()]
+    .filter((at) => weights.get(at) !== WEIGHTS.repeat)
+    .toSorted((a, b) => (scores[b] ?? 0) - (scores[a] ?? 0))
+    .filter((at, place) => place < EXACT.best || corpus.matches.get(at)?.terms.some(isRare));
+}
+
+/** The `exact` pieces and their answers get the highest value, even if they count less as questions. */
+function meaningValuesOf(corpus: Corpus, exact: readonly number[]): Float64Array {
+  const values = new Float64Array(corpus.end);
+  for (const [at, nearness] of corpus.nearness) {
+    const value = MEANING.base + Math.min(nearness, MEANING.nearnessMax);
+    values[at] = (values[at] ?? 0) + value;
+    for (const { step, shares } of SHARES) {
+      for (let i = 1, to = at + step; i < shares.length && corpus.has(to); i++, to += step) {
+        values[to] = (values[to] ?? 0) + value * MEANING.nearby * (shares[i] ?? 0);
+      }
+    }
+  }
+  const highest = values.reduce((max, value) => Math.max(max, value));
+  for (const at of exact) values.fill(highest / WEIGHTS.question, at, at + 2);
+  return values;
+}
+
+function around(at: number): number[] {
+  return [at - 1, at, at + 1];
 }
 
 /** The weight of each position whose matches count, and for each term the texts that have it. */
@@ -108,7 +157,8 @@ function* hitsOf(
   corpus: Corpus,
   { scores, weights }: { scores: Float64Array; weights: Map<number, number> },
 ): Generator<Hit> {
-  const near = new Set([...weights.keys()].flatMap((at) => [at - 1, at, at + 1]));
+  const matched = new Set([...weights.keys(), ...corpus.nearness.keys()]);
+  const near = new Set([...matched].flatMap(around));
   const byScore = Map.groupBy(
     [...near].filter((at) => corpus.has(at)).toSorted((a, b) => a - b),
     (at) => scores[at] ?? 0,
@@ -119,7 +169,7 @@ function* hitsOf(
     for (const at of newestFirst(corpus, byScore.get(score) ?? [])) {
       // A system prompt is no neighbour of what was said.
       if (!weights.has(at) && corpus.lineOf(at).isSystem) continue;
-      const span = corpus.spanOf(at, weights.has(at - 1) ? 'first' : 'last');
+      const span = corpus.spanOf(at, matched.has(at - 1) ? 'first' : 'last');
       if (span === undefined) continue;
       const isQuestion = /[?？؟]$/.test(textOf(span).trimEnd());
       if (isQuestion) questions.push({ at, span, score: score * WEIGHTS.question });

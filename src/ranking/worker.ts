@@ -1,6 +1,7 @@
 /** Thread of threads.ts. It keeps nothing from one task to the next. */
 import { Encodings, type SharedTable } from '../ingest/index.ts';
 import { serveRequests } from '../base/threads.ts';
+import { piecesToEmbed } from './embedded-pieces.ts';
 import { searchForWindow } from './passage-text.ts';
 import { readAnswer, recallAnswer, type Budget } from './passages.ts';
 import { findInSlice } from './snippets.ts';
@@ -16,6 +17,7 @@ function withBudget<Input, Answer>(answer: (input: Input, budget: Budget) => Ans
 
 const tasks = {
   find: findInSlice,
+  piecesToEmbed,
   recall: withBudget(recallAnswer),
   read: withBudget(readAnswer),
   inWindow: withBudget(searchForWindow),

@@ -1,7 +1,8 @@
 /** Reads of one context: finds a replica, adds archived messages, and renders the answer. */
 export { parseCostsCursor, withPrices } from './costs.ts';
 export { LongReads } from './long-reads.ts';
-export { ContextReads, type ContextReadsOptions, NO_CLIENT } from './reads.ts';
+export { ContextReads, type ContextReadsOptions, NO_CLIENT, type Reads } from './reads.ts';
+export { decodeLines } from './recall-need.ts';
 export { decodeSettings, decodeSlice } from './replica-reads.ts';
 export { headOf, type Piece } from './summary-piece.ts';
 export {

@@ -48,6 +48,8 @@ interface ReadRequest {
   readonly client: string;
 }
 
+export type Reads = Pick<ContextReads, 'read'>;
+
 export class ContextReads {
   readonly threads: SearchThreads;
   private readonly cache: RenderCache;
@@ -112,7 +114,7 @@ export class ContextReads {
     }
   }
 
-  /** Repeats the read of a window with the passages that its answer needs. */
+  /** Repeats the read of a window with the passages that its answer needs. The answer still has `needs` if the caller must pass the turn's meaning. */
   private async withPassages(id: string, { verb, answer }: { verb: ReadVerb; answer: ReadResult | null }, access: Required<Omit<ReadAccess, 'fetched'>>): Promise<ReadResult | null> {
     if (verb.verb !== 'window' && verb.verb !== 'explain') return answer;
     const rows = this.options.machine.rowsOf(id);
@@ -127,7 +129,8 @@ export class ContextReads {
       lines: async (query, deadline) => (access.isHere() ? ((await readThrough(rows, id, { verb: 'lines', query }, { ...access, deadline, fetched }))?.body ?? null) : null),
     };
     for (let count = 0; answer?.needs !== undefined; count++) {
-      const recalled = count < RECALLS_MAX ? await this.recall.passagesFor(answer.needs, source, { isPresent: verb.query.atVersion === null }) : { ...NO_PASSAGES, key: '' };
+      const recalled = count < RECALLS_MAX ? await this.recall.passagesFor(answer.needs, source, verb.query) : { ...NO_PASSAGES, key: '' };
+      if (recalled === null) break;
       answer = access.isHere() ? await readThrough(rows, id, { ...verb, query: { ...verb.query, recalled } } as ReadVerb, access) : null;
     }
     return answer;

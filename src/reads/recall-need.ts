@@ -31,6 +31,8 @@ import {
 
 /** Of a longer question, only its beginning and its end are read. */
 const QUESTION_CHARS_MAX = 4000;
+/** The same for an embedding model, which may take only 256 tokens. */
+const SHORT_CHARS_MAX = 800;
 /** Lines that are read in one turn of the event loop. */
 const LINES_BYTES_MAX = 256 * 1024;
 /** Member of the metadata of the message that has the passages. */
@@ -47,13 +49,22 @@ export function needOf(read: WindowRead, header: ContextHeader, turn: RecallTurn
   const { seq, row, shown, tokens } = turn;
   const json = new LargeTexts(rows, context).inline(renderMessage(seq, row));
   const text = readableText(JSON.parse(Buffer.from(json).toString()).parts);
-  const half = QUESTION_CHARS_MAX / 2;
-  const question =
-    text.length <= QUESTION_CHARS_MAX ? text : `${text.slice(-half)}\n${text.slice(0, half)}`;
+  const question = endsOf(text, QUESTION_CHARS_MAX);
+  const shortQuestion = endsOf(text, SHORT_CHARS_MAX);
   const state = stateOf(header);
   const atVersion = header.editedVersion > view.version ? view.version : null;
-  const key = hash('sha256', JSON.stringify([state, seq, shown, tokens, atVersion]), 'base64');
-  return { key, state, seq, shown, tokens, question, atVersion };
+  const key = digestOf([state, seq, shown, tokens, atVersion]);
+  const name = digestOf([header.createdAt, incarnationOf(header), seq, shortQuestion]);
+  return { key, state, seq, shown, tokens, question, shortQuestion, turn: name, atVersion };
+}
+
+function endsOf(text: string, lengthMax: number): string {
+  const half = lengthMax / 2;
+  return text.length <= lengthMax ? text : `${text.slice(-half)}\n${text.slice(0, half)}`;
+}
+
+function digestOf(values: readonly unknown[]): string {
+  return hash('sha256', JSON.stringify(values), 'base64');
 }
 
 /** The message of the user that has the passages. As in a replacement, it has no seq. */

@@ -6,6 +6,7 @@ import type { Ingest } from '../ingest/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { type SearchThreads, type LogSlice, bytesOf, shared } from '../ranking/index.ts';
 import { decodeLines } from './recall-need.ts';
+import { withoutMeaning, type Meaning, type WindowSelection } from '../queries/index.ts';
 import type { LinesQuery, Passages, RecallNeed, Recalled } from '../queries/index.ts';
 
 /** The log is read and cached in blocks of so many seqs. */
@@ -60,34 +61,42 @@ export class WindowRecall {
     this.#options = options;
   }
 
-  /** `isPresent`: the read is of the newest version. Throws what reads throw. */
+  /** Null if the read wants recall by meaning, and lacks that of this turn. Throws what reads throw. */
   async passagesFor(
     need: RecallNeed,
     source: RecallSource,
-    { isPresent }: { isPresent: boolean },
-  ): Promise<Recalled> {
+    read: Pick<WindowSelection, 'atVersion' | 'meaning'>,
+  ): Promise<Recalled | null> {
+    const { meaning } = read;
     const { cache } = this.#options;
     const { key, state, atVersion } = need;
     const known = atVersion === null ? cache.log(source.id) : null;
     const log = known instanceof CachedLog && known.state === state ? known : new CachedLog(state);
-    if (log.recalled?.key === key) return log.recalled;
-    const recalled = { ...(await this.#search(need, source, log)), key };
+    const lacksMeaning = meaning !== undefined && log.recalled?.meaning === undefined;
+    if (log.recalled?.key === key && !lacksMeaning) return log.recalled;
+    if (meaning === 'wanted' || (meaning?.turn ?? need.turn) !== need.turn) return null;
+    const recalled = { ...(await this.#search({ ...need, meaning }, source, log)), key };
     // After an edit, the key tells the read that these are outdated.
     if (atVersion !== null || source.state() !== state) return recalled;
-    if (isPresent) log.recalled = recalled;
+    if (read.atVersion === null) log.recalled = recalled;
     cache.keepLog(source.id, log);
     return recalled;
   }
 
-  async #search(need: RecallNeed, source: RecallSource, log: CachedLog): Promise<Passages> {
+  async #search(
+    need: RecallNeed & { readonly meaning: Meaning | undefined },
+    source: RecallSource,
+    log: CachedLog,
+  ): Promise<Passages> {
     const { threads, ingest, timeoutMs } = this.#options;
     const ms = timeoutMs * TIME_SHARE;
     const { slices, bytes, isAll } = await readLog(need, source, {
       log,
       deadline: performance.now() + ms,
     });
-    const { question, shown, tokens: budgetTokens } = need;
-    const input = { question, shown, slices, ms, isAll, budgetTokens, table: ingest.defaultTable };
+    const { question, shown, meaning, tokens: budgetTokens } = need;
+    const table = ingest.defaultTable;
+    const input = { question, near: meaning?.near, shown, slices, ms, isAll, budgetTokens, table };
     const found = await threads
       .ask('inWindow', input, { bytes, client: source.client })
       .catch(tolerate);
@@ -97,7 +106,8 @@ export class WindowRecall {
       slice.index = index;
       log.bytes += bytesOf(index);
     }
-    return found?.passages ?? NO_PASSAGES;
+    if (found !== null) return { ...found.passages, meaning: meaning?.fields };
+    return { ...NO_PASSAGES, meaning: meaning && withoutMeaning('unfinished').fields };
   }
 }
 

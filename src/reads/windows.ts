@@ -68,8 +68,8 @@ function withPassages(projection: Projection, recall: Recall | null): Projection
   return { ...projection, elements: projection.elements.toSpliced(at, 0, recall.element), countedTokens: projection.countedTokens + recall.passages.tokens };
 }
 
-function recalledJson({ seqs, tokens, isComplete }: Passages) {
-  return { seqs, tokens, complete: isComplete };
+function recalledJson({ seqs, tokens, isComplete, meaning }: Passages) {
+  return { seqs, tokens, complete: isComplete, ...meaning };
 }
 
 function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {

@@ -11,7 +11,7 @@ import { splitList, type MessageList } from '../ingest/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
 import type { AttachmentForm, Attachments } from './attachments.ts';
 import type { ContextInfo, Freshness, OpenDraft, WindowFields } from '../queries/index.ts';
-import { type ContextReads, decodeSettings } from '../reads/index.ts';
+import { decodeSettings, type Reads } from '../reads/index.ts';
 
 export interface StoredMessage extends ItemMessage {
   readonly seq: number;
@@ -42,14 +42,16 @@ interface WindowChoice {
 export interface Reading {
   readonly freshness: Freshness;
   readonly client: ClientName;
+  /** Reads a window in place of the store, to recall by meaning. */
+  readonly windows?: Reads | undefined;
 }
 
 /** All methods throw ApiError, also context_not_found. */
 export class TypedReads {
-  readonly #reads: Pick<ContextReads, 'read'>;
+  readonly #reads: Reads;
   readonly #attachments: Attachments;
 
-  constructor(reads: Pick<ContextReads, 'read'>, attachments: Attachments) {
+  constructor(reads: Reads, attachments: Attachments) {
     this.#reads = reads;
     this.#attachments = attachments;
   }
@@ -106,11 +108,11 @@ export class TypedReads {
   async windowParts(
     id: string,
     { format, budgetTokens, atVersion }: WindowChoice,
-    { freshness, client }: Reading,
+    { freshness, client, windows = this.#reads }: Reading,
   ): Promise<WindowParts> {
     const present = { full: false, ifVersion: null, atVersion, ifNoneMatch: null };
     const query = { provider: format, budgetTokens, asSpelt: true, asValue: true, ...present };
-    const answer = await this.#reads.read(id, { verb: 'window', query }, freshness, client);
+    const answer = await windows.read(id, { verb: 'window', query }, freshness, client);
     const body = await bytesOf(this.#attachments.render(id, answer, 'inline'));
     const { messages, others } = splitList(body, MEMBERS[format]);
     return { fields: { ...answer.fields, ...others } as WindowFields, messages };

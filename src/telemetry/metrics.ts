@@ -162,6 +162,8 @@ interface NodeState {
   readonly unbilled: Counts<'size'> | null;
   readonly contextsLost: number;
   readonly jobs: readonly JobReport[];
+  /** Null while it is not known. Absent without an embedding model. */
+  readonly withoutVector?: number | null | undefined;
 }
 
 /** Metrics sampled at each scrape. Totals never decrease while the process runs. */
@@ -183,6 +185,7 @@ const SAMPLED: readonly (readonly [name: string, help: string, read: (state: Nod
   ['fastpaca_tls_certificate_expires_seconds', 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.', ({ tls }) => tls === null ? 0 : tls.certificate.validToDate.getTime() / 1000],
   ['fastpaca_apps_stale', '1 while the file of applications cannot be used, and the former settings stay in force.', ({ apps }) => Number(apps.problem !== null)],
   ['fastpaca_keys_stale', '1 while the keys file or the key set cannot be read, and the former keys stay in force.', ({ authenticator }) => Number(authenticator.isStale)],
+  ['fastpaca_messages_without_vector', 'Archived messages of the cluster that wait for the embedding model; NaN while that is not known.', ({ withoutVector = 0 }) => withoutVector ?? NaN],
   ['fastpaca_calls_unbilled', 'Records of model calls that wait on this node until the store takes them.', ({ unbilled }) => unbilled?.size ?? 0],
   ['fastpaca_streams_open', 'Open streams.', ({ streams }) => streams.open],
   ['fastpaca_streams_evicted_total', 'Streams closed because the client read too slowly.', ({ streams }) => streams.evicted],

@@ -33,6 +33,8 @@ export const RequestKind = {
   changes: 14,
   /** The newest changes of some groups, for all streams of the feed on another node. */
   live: 15,
+  /** The pieces of a context that are near the question of a turn. */
+  meaning: 16,
   /** What a node's database has of the archive. */
   archive: 20,
   /** A step of a comparison with the archive, or of its detachment. */

@@ -44,6 +44,8 @@ const RUNS: Readonly<Record<string, RegExp>> = {
   [`${PEAK} --subject context-url`]: /gave (\d+) answers, and \1 are stored/,
   'people --contexts 1000 --rounds 1': /By updated_at: median, ms \| \d/,
   'recall locomo.json': /^all +100.0% of 2 /m,
+  'recall locomo.json --embeddings echo': /^all +100.0% of 2 /m,
+  'recall locomo.json --among 100': /^\| meaning \| \d[^]* vectors take /m,
   'recall locomo.json --window': /recall_tokens 1000:[^]*^all +100.0% of 2 /m,
   'recordings .': /Last answers, from the log: as written/,
   'recovery --kills 1 --messages 10': /1 kills \| p50 \d/,

@@ -18,7 +18,7 @@ debian=(
 prefix=/opt/fastpaca-test-tools
 declare -A conda=(
   [oldest]='postgresql=14.23 kubernetes-helm=3.9.0'
-  [newest]='postgresql=18.6 kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16'
+  [newest]='postgresql=18.6 pgvector=0.8.1 kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16'
   [node-20]='nodejs=20.20.2'
   [node-22]='nodejs=22.22.3'
   [node-24]='nodejs=24.16.0'

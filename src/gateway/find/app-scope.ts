@@ -154,7 +154,7 @@ export class AppScope {
   }
 
   conversation(context: string): StoredConversation {
-    return new StoredConversation(this.#running.parts.store, context, this.#call.client);
+    return new StoredConversation(this.#running.parts, context, this.#call.client);
   }
 
   /** An id in one of the scope's groups. All attempts with one Idempotency-Key get the same. */

@@ -37,7 +37,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
   const { parts, call } = running;
   const messages = [...call.protocol.messagesOf(call.body)];
   const { body, mode, isRetry, previous, isAside } = call;
-  const conversation = new StoredConversation(parts.store, context, call.client);
+  const conversation = new StoredConversation(parts, context, call.client);
   const deadline = performance.now() + WAIT_MS_MAX;
   let info = await readInfo(call, conversation);
   if (isAside === true) return yield { kind: 'aside', conversation, info };

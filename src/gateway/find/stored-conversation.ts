@@ -1,4 +1,5 @@
 /** Reads the conversation of a call: the end of its log, its window, and the answers in it. */
+import type { GatewayParts } from '../parts.ts';
 import { ApiError, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { JsonObject } from '../../base/json.ts';
@@ -37,11 +38,17 @@ export const nullIfGone = nullOn(
 export class StoredConversation {
   readonly context: string;
   readonly #reads: ContextService['typed'];
+  readonly #windows: Reading['windows'];
   /** Once a version is known, any replica that has it may answer. */
   #reading: Reading;
 
-  constructor(store: Pick<ContextService, 'typed'>, context: string, client: ClientName) {
+  constructor(
+    { store, windows }: Pick<GatewayParts, 'store' | 'windows'>,
+    context: string,
+    client: ClientName,
+  ) {
     this.#reads = store.typed;
+    this.#windows = windows;
     this.context = context;
     this.#reading = { freshness: 'linearizable', client };
   }
@@ -88,7 +95,10 @@ export class StoredConversation {
     atVersion: number | null = null,
   ): Promise<Window> {
     const query = { format, budgetTokens, atVersion };
-    return this.#reads.windowParts(this.context, query, this.#reading);
+    return this.#reads.windowParts(this.context, query, {
+      ...this.#reading,
+      windows: this.#windows,
+    });
   }
 
   /** The removed ones among the last MESSAGES_MAX messages; none if they are in an archive that is down. */

@@ -6,11 +6,20 @@ import { coversPattern } from '../../base/rights.ts';
 import { storedId } from '../../contexts/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import type { Consistency, ReadAnswer } from '../../queries/index.ts';
-import type { Scope } from '../../search/index.ts';
+import type { AskedScope, Scope } from '../../search/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { storedScope, storedTerms } from './context-routes.ts';
-import { BRANCH, CONSISTENCY, count, instant, listOf, READ_ERRORS, text } from './schemas.ts';
+import {
+  BRANCH,
+  CONSISTENCY,
+  count,
+  instant,
+  listOf,
+  MEANING,
+  READ_ERRORS,
+  text,
+} from './schemas.ts';
 import { dayOf, TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 export const SCOPE = {
@@ -91,7 +100,7 @@ interface CommonQuery extends ScopeQuery {
 type RecallQuery = Record<'q' | 'day' | 'include' | 'exclude' | 'current', string | null>;
 
 /** The two calls, for any route. They take parsed parameters, and throw ApiError. */
-export function recallCalls({ recall, answers }: ApiRouteDeps) {
+export function recallCalls({ recall, answers, meaning }: ApiRouteDeps) {
   const commonOf = ({ grant }: FastifyRequest, query: CommonQuery) => ({
     scope: scopeOf(grant, query),
     range: timeRangeOf(query),
@@ -113,7 +122,12 @@ export function recallCalls({ recall, answers }: ApiRouteDeps) {
       }
       const current = query.current && storedId(request.grant.tenant, query.current);
       const caller = (current ?? query.exclude) === null ? null : { current };
-      const asked = { question: query.q, withMatches: query.include === 'matches', caller };
+      const question = query.q;
+      const meaningIn =
+        meaning && question !== null
+          ? (scope: AskedScope) => meaning.questions.meaningOf(question, scope)
+          : undefined;
+      const asked = { question, withMatches: query.include === 'matches', caller, meaningIn };
       return answers.hold(request, reply, (client) => recall.recall(asked, common, client));
     },
     read(
@@ -138,17 +152,21 @@ export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
       'Needs a scope: context, prefix, metadata, or a credential for some contexts. All filters must hold, and none may be empty. The best passage comes first, and the newer of two equal ones. A match raises the scores of its neighbours, while questions, system prompts and repeated texts score lower. In a time range, an overview with the score 0 follows matches that take less than half the budget.',
     query: RECALL_QUERY,
     success: {
-      200: closed({
-        passages: listOf(closed({ ...PASSAGE, score: { type: 'number' } })),
-        used_tokens: count,
-        searched: closed({
-          contexts: count,
-          complete: {
-            type: 'boolean',
-            description: 'False if a bound has left something out, or a context is lost.',
-          },
-        }),
-      }),
+      200: closed(
+        {
+          passages: listOf(closed({ ...PASSAGE, score: { type: 'number' } })),
+          used_tokens: count,
+          searched: closed({
+            contexts: count,
+            complete: {
+              type: 'boolean',
+              description: 'False if a bound has left something out, or a context is lost.',
+            },
+          }),
+          ...MEANING,
+        },
+        ['passages', 'used_tokens', 'searched'],
+      ),
     },
     errors: [...READ_ERRORS, 'context_tombstoned', 'context_lost', 'archive_unavailable'],
   });

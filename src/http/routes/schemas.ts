@@ -150,9 +150,13 @@ export const EXAMPLE_MESSAGE = { role: 'user', parts: [{ type: 'text', text: 'Wh
 const EXAMPLE_STORED = { seq: 1, version: 1, ...EXAMPLE_MESSAGE, token_count: 5, metadata: {}, inserted_at: '2026-01-05T09:30:00.000Z' };
 
 const windowHead = { version: count, config_revision: count } as const;
+export const MEANING = {
+  meaning: { ...flag, description: 'Only with an embedding model: whether vectors took part in the ranking.' },
+  meaning_reason: { ...text, description: 'Why they did not.' },
+} as const;
 const recalled = {
   description: 'With recall_tokens, once messages have left: those that the window quotes before its newest question. `tokens` are counted ones.',
-  ...closed({ seqs: listOf(count), tokens: count, complete: { ...flag, description: 'False if a bound or the archive has ended the search.' } }),
+  ...closed({ seqs: listOf(count), tokens: count, complete: { ...flag, description: 'False if a bound or the archive has ended the search.' }, ...MEANING }, ['seqs', 'tokens', 'complete']),
 } as const;
 const windowRest = {
   used_tokens: count,

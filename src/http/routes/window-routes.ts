@@ -35,6 +35,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: [...READ_ERRORS, 'conflict', 'payload_too_large', 'archive_unavailable'],
   });
   api.get('/contexts/:id/context', { schema: getWindow }, async (request, reply) => {
+    const windows = deps.meaning?.windows ?? store.reads;
     const { id } = request.params;
     const { for: provider, dialect, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, parts, limit, attachments } = request.query;
     const consistency = freshnessOf(request.query);
@@ -50,13 +51,13 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       if (cacheTtl !== undefined) throw invalid('cache', 'explain=true returns no messages to mark: leave out cache.');
       if (fold && (fromSeq !== null || limit !== null)) throw invalid('fold', 'fold=true explains the whole log: leave out from_seq and limit.');
       const query = { ...selection, fromSeq: fromSeq ?? 1, limit: pageSize(limit), fold, ...(provider === null ? {} : { provider }) };
-      return sender.sendRead(reply, await answers.hold(request, reply, (client) => store.reads.read(id, { verb: 'explain', query }, consistency, client)));
+      return sender.sendRead(reply, await answers.hold(request, reply, (client) => windows.read(id, { verb: 'explain', query }, consistency, client)));
     }
     if (fold) throw invalid('fold', 'fold requires explain=true.');
     if (fromSeq !== null) throw invalid('from_seq', 'from_seq requires explain=true; a window has no pages.');
     if (limit !== null) throw invalid('limit', 'limit requires explain=true; a window has no pages.');
     const query = { ...selection, provider, cacheTtl, ...(turns ? { turns } : {}), asItems: parts === 'items', ifNoneMatch: request.headers['if-none-match'] ?? null };
-    const answer = await answers.hold(request, reply, (client) => store.reads.read(id, { verb: 'window', query }, consistency, client));
+    const answer = await answers.hold(request, reply, (client) => windows.read(id, { verb: 'window', query }, consistency, client));
     // Caches may keep the window but must revalidate it.
     reply.header('etag', answer.etag).header('cache-control', 'private, no-cache');
     return answer.notModified ? sender.sendEmpty(reply, 304) : sender.sendRead(reply, answer, store.attachments.render(id, answer, attachments));

@@ -26,7 +26,7 @@ const END = Buffer.from('}\n');
 
 /** Sends `written` as the answer to the request of `reply`, which names a context. */
 export async function sendWritten(
-  { store, answers, sender }: ApiRouteDeps,
+  { store, answers, sender, meaning }: ApiRouteDeps,
   reply: FastifyReply,
   { body, seqs, replayed, window }: Written,
 ): Promise<void> {
@@ -40,7 +40,7 @@ export async function sendWritten(
   try {
     assertRight(request.grant, 'read');
     const answer = await answers.hold(request, reply, (client) =>
-      store.windowAfter(id, window, client),
+      store.windowAfter(id, window, client, meaning?.windows),
     );
     // Without its line break.
     const line = { ...answer, body: answer.body.subarray(0, -1) };

@@ -1,11 +1,18 @@
 /** GET /v1/recall and /v1/recall/read: finds the contexts of a scope, and scans them. */
+import type { NearVector, VectorScope } from '../../../archiver/index.ts';
 import { ApiError, isLoss, nullOn } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { plainId, quotedId, storedId, storedTerms, tenantOf } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import type { Ingest } from '../../ingest/index.ts';
 import type { Listing } from '../../catalog/index.ts';
-import type { Consistency, ReadAnswer, TimeRange } from '../../queries/index.ts';
+import type {
+  AppLabels,
+  Consistency,
+  Meaning,
+  ReadAnswer,
+  TimeRange,
+} from '../../queries/index.ts';
 import { decodeSettings, decodeSlice } from '../../reads/index.ts';
 import { freshnessAfter, scanOf, SPAN_MAX } from '../scan.ts';
 import type { LogInfo, Scanner } from '../scan.ts';
@@ -44,12 +51,20 @@ interface Query {
   readonly consistency: Consistency;
 }
 
+/** The part of a scope that a question is compared with. */
+export interface AskedScope extends VectorScope {
+  /** The contexts in which the question may have been asked. */
+  readonly askers: readonly (AppLabels & { readonly id: string })[];
+}
+
 interface Question {
   /** Null asks for an overview. */
   readonly question: string | null;
   readonly withMatches: boolean;
   /** Spares the window of the caller's model. `current`: its stored id, if it is known. */
   readonly caller: { readonly current: string | null } | null;
+  /** Absent: recall goes by words. It never rejects, and the scan goes on meanwhile. */
+  readonly meaningIn?: ((scope: AskedScope) => Promise<Meaning<NearVector>>) | undefined;
 }
 
 interface Call extends Query {
@@ -63,7 +78,7 @@ interface RecallOptions {
 }
 
 /** A context's JSON. In a scope, `id` is the stored one. */
-interface Member extends LogInfo {
+interface Member extends LogInfo, AppLabels {
   readonly id: string;
   readonly status: string;
   readonly updated_at: string;
@@ -90,8 +105,20 @@ export class Recall {
     const { range, budgetTokens } = query;
     const leave = await this.#queue.enterWithin(scanner.timeoutMs * WAIT_TIMEOUTS, client);
     // A long search must not keep the place of a short one.
-    const { bytes, ...scanned } = await this.#scan(asked, { ...query, client }).finally(leave);
-    const input = { ...asked, ...scanned, range, table: ingest.defaultTable, budgetTokens };
+    const scanning = this.#scan(asked, { ...query, client });
+    const { bytes, comparing, ...scanned } = await scanning.finally(leave);
+    const meaning = await comparing;
+    const near = Map.groupBy(meaning?.near ?? [], ({ context }) => plainId(context));
+    const input = {
+      ...scanned,
+      logs: scanned.logs.map((log) => ({ ...log, near: near.get(log.context) })),
+      question: asked.question,
+      withMatches: asked.withMatches,
+      meaning: meaning?.fields,
+      range,
+      table: ingest.defaultTable,
+      budgetTokens,
+    };
     const transfer = scanned.logs.flatMap(({ slices }) => slices.map(({ buffer }) => buffer));
     const body = await scanner.ask('recall', input, { bytes, client, transfer });
     return { body: Buffer.from(body), appliedIndex: null };
@@ -117,14 +144,16 @@ export class Recall {
   }
 
   /** The newest context first, so that a bound leaves out the oldest. */
-  async #scan({ caller }: Question, call: Call) {
+  async #scan({ caller, meaningIn }: Question, call: Call) {
     const { range, consistency: freshness, client } = call;
     const { scanner } = this.#options;
     let { members, isAll } = await this.#members(call);
     const stopAt = performance.now() + scanner.timeoutMs * SCAN_SHARE;
+    const askers = meaningIn ? [...members, ...(await this.#current(caller, call))] : [];
     // A context that last changed before the range has no message in it.
     members = members.filter((one) => Date.parse(one.updated_at) >= (range.since ?? 0));
     members.sort((a, b) => Date.parse(b.updated_at) - Date.parse(a.updated_at));
+    const comparing = meaningIn?.({ askers, contexts: members.map(({ id }) => id), range });
     const skipLost = (error: unknown): null => {
       if (!isLoss(error) || call.scope.context !== null) throw error;
       isAll = false;
@@ -163,7 +192,16 @@ export class Recall {
       return slices ? { context: plainId(id), slices, window: windows.get(id) ?? [] } : [];
     });
     const ms = Math.max(0, stopAt - performance.now()) + scanner.timeoutMs * SEARCH_SHARE;
-    return { logs, bytes, ms, isAll, hidesWindows: isCertain };
+    return { logs, bytes, ms, isAll, hidesWindows: isCertain, comparing };
+  }
+
+  /** The context that the caller is answering, if it has named one. It may lie outside the scope. */
+  async #current(caller: Question['caller'], { consistency, client }: Call): Promise<Member[]> {
+    const id = caller?.current ?? null;
+    if (id === null) return [];
+    const read = this.#options.scanner.reads.read(id, { verb: 'get' }, consistency, client);
+    const answer = await read.catch(skipGone);
+    return answer === null ? [] : [{ ...JSON.parse(answer.body.toString()), id }];
   }
 
   /** By id, since the listing by time knows only the contexts that changed last in the cluster. */

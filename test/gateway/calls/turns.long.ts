@@ -19,7 +19,7 @@ const sent = (member = 'messages') => textsOf(model.seen.at(-1)?.body[member]);
 const says = (...texts: string[]) =>
   model.next.push(...texts.map((text) => (seen: Seen) => say(seen, text)));
 const nextCall = () => new Promise<Seen>((resolve) => model.next.push(resolve));
-const conversationOf = (id: string) => new StoredConversation(node.store, id, () => 'program');
+const conversationOf = (id: string) => new StoredConversation(node, id, () => 'program');
 const RETRY = { 'x-stainless-retry-count': '1' };
 
 test('a turn waits unless it is the retry of the open one', async (t) => {

@@ -1,0 +1,34 @@
+/** Builds the parts of recall by meaning. */
+import type { EmbeddingSettings } from '../../config/upstream-settings.ts';
+import { openUpstream } from '../echo/echo-upstream.ts';
+import { CALL_MS_MAX, Embedder, type EmbedderOptions } from './embedder.ts';
+import { Questions } from './questions.ts';
+import { TurnWindows, type TurnWindowsOptions } from './turn-windows.ts';
+import { VectorJob, type VectorJobOptions } from './vector-job.ts';
+
+export interface RecallByMeaning {
+  readonly questions: Questions;
+  readonly windows: TurnWindows;
+  readonly vectorJob: VectorJob;
+  /** Ends the calls that are under way. */
+  close(): Promise<void>;
+}
+
+type Parts = Omit<
+  EmbedderOptions & TurnWindowsOptions & VectorJobOptions,
+  'upstream' | 'model' | 'embedder' | 'questions'
+>;
+
+export async function loadMeaning({ model, ...server }: EmbeddingSettings) {
+  const upstream = await openUpstream({ ...server, timeoutMs: CALL_MS_MAX });
+  return (parts: Parts): RecallByMeaning => {
+    const embedder = new Embedder({ ...parts, upstream, model });
+    const questions = new Questions({ ...parts, embedder });
+    return {
+      questions,
+      windows: new TurnWindows({ ...parts, questions }),
+      vectorJob: new VectorJob({ ...parts, embedder }),
+      close: () => upstream.close(),
+    };
+  };
+}

@@ -1,0 +1,55 @@
+/** Embeds a question, and finds the pieces near it. Any failure only makes the recall go by words. */
+import type { ArchiveVectors, NearVector, VectorScope } from '../../../archiver/index.ts';
+import { within } from '../../base/pause.ts';
+import type { Apps } from '../../config/apps.ts';
+import { withoutMeaning, type Meaning } from '../../queries/index.ts';
+import { isEmbeddable } from '../../ranking/index.ts';
+import type { AskedScope } from '../../search/index.ts';
+import type { Ledger } from '../ledger-record.ts';
+import type { Embedder } from './embedder.ts';
+import { ledgerOf } from './ledgers.ts';
+
+/** For the model and Postgres together. */
+export const QUESTION_MS = 1000;
+
+interface Options {
+  readonly embedder: Embedder;
+  readonly vectors: Pick<ArchiveVectors, 'isPrepared' | 'nearest'>;
+  readonly apps: Pick<Apps, 'of'>;
+}
+
+export class Questions {
+  readonly #options: Options;
+
+  constructor(options: Options) {
+    this.#options = options;
+  }
+
+  /** Never rejects. */
+  async meaningOf(question: string, scope: AskedScope): Promise<Meaning<NearVector>> {
+    const { vectors, apps } = this.#options;
+    const ledgers = scope.askers.map((asker) => ledgerOf(asker.id, asker, apps));
+    const [first] = ledgers;
+    if (!isEmbeddable(question)) return withoutMeaning('noQuestion');
+    if (ledgers.includes(null)) return withoutMeaning('ownUpstream');
+    if (!first || scope.contexts.length === 0) return withoutMeaning('noVectors');
+    if (!vectors.isPrepared) return withoutMeaning('archive');
+    const isOfOneApp = ledgers.every((ledger) => ledger?.app === first.app);
+    return this.#compare(question, scope, isOfOneApp ? first : { tenant: first.tenant });
+  }
+
+  async #compare(question: string, scope: VectorScope, ledger: Ledger) {
+    const { embedder, vectors } = this.#options;
+    const deadline = performance.now() + QUESTION_MS;
+    const signal = AbortSignal.timeout(QUESTION_MS);
+    const inTime = <T>(work: Promise<T>): Promise<T | null> =>
+      within(deadline - performance.now(), work, null).catch(() => null);
+
+    const [vector] = (await inTime(embedder.embed([question], { ledger, signal }))) ?? [];
+    if (!vector) return withoutMeaning('model');
+    const near = await inTime(vectors.nearest({ ...scope, model: embedder.model, vector }, signal));
+    if (near === null) return withoutMeaning('archive');
+    if (near.length === 0) return withoutMeaning('noVectors');
+    return { near, fields: { meaning: true } } as const;
+  }
+}

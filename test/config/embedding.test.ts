@@ -1,0 +1,32 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { loadConfig } from '../../src/config/config.ts';
+
+const ON = {
+  FASTPACA_HOST: '127.0.0.1',
+  FASTPACA_ARCHIVER_ENABLED: 'true',
+  DATABASE_URL: 'postgres://127.0.0.1/archive',
+  FASTPACA_EMBEDDING_MODEL: 'small',
+};
+const UPSTREAM = { FASTPACA_UPSTREAM_URL: 'https://chat.test/v1', FASTPACA_UPSTREAM_KEY: 'chat' };
+const OWN = { FASTPACA_EMBEDDING_URL: 'https://own.test/v1/embeddings' };
+
+function serverOf(env: Record<string, string>): string {
+  const { embedding } = loadConfig({ ...ON, ...env });
+  return `${embedding?.url} ${embedding?.key}`;
+}
+
+test("the embedding model is the upstream's by default, whose key goes to no other URL", () => {
+  assert.equal(serverOf(UPSTREAM), 'https://chat.test/v1 chat');
+  assert.equal(serverOf({ ...UPSTREAM, ...OWN }), 'https://own.test/v1 null');
+  assert.equal(serverOf({ ...OWN, FASTPACA_EMBEDDING_KEY: 'own' }), 'https://own.test/v1 own');
+  assert.equal(loadConfig({ ...ON, ...OWN, FASTPACA_EMBEDDING_MODEL: '' }).embedding, null);
+});
+
+test('an embedding model needs a server and the archive, and its key a guard', () => {
+  assert.throws(() => serverOf({}), /FASTPACA_EMBEDDING_URL/);
+  const withoutArchive = { ...OWN, FASTPACA_ARCHIVER_ENABLED: 'false' };
+  assert.throws(() => serverOf(withoutArchive), /needs the archive/);
+  const open = { ...OWN, FASTPACA_EMBEDDING_KEY: 'own', FASTPACA_HOST: '0.0.0.0' };
+  assert.throws(() => serverOf(open), /could spend FASTPACA_EMBEDDING_KEY/);
+});

@@ -1,0 +1,97 @@
+/** An operator turns recall by meaning on, changes its model, and turns it off. Each test builds on the one before. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { startEmbeddings } from '../../support/model/embeddings.ts';
+import { queryOnce } from '../../support/postgres.ts';
+import { ABOUT_DOG, PUPPY, SMALL_TALK, startPostgres, startSite } from './site.ts';
+
+const OFF = { FASTPACA_EMBEDDING_MODEL: '' };
+const model = await startEmbeddings();
+after(() => model.close());
+const postgres = await startPostgres();
+// As on a hosted Postgres: no superuser, and extensions in a schema outside the search_path.
+await postgres.query(`CREATE ROLE store LOGIN; CREATE SCHEMA AUTHORIZATION store;
+  CREATE SCHEMA "Extensions"; GRANT USAGE ON SCHEMA "Extensions" TO store`);
+const url = postgres.url.replace('//postgres@', '//store@');
+const query: typeof postgres.query = (text, values) => queryOnce(url, text, values);
+const site = await startSite(
+  1,
+  { url, query },
+  { ...OFF, FASTPACA_EMBEDDING_URL: model.url, FASTPACA_COLD_AFTER_MS: '1000' },
+);
+const { send, say, embedded, recall, seqsWithVector, firstByMeaning } = site;
+
+function restartWith(name: string): Promise<void> {
+  return site.cluster.node(0).restart('SIGTERM', { FASTPACA_EMBEDDING_MODEL: name });
+}
+
+async function untilAllAre(condition: string): Promise<void> {
+  await site.untilRows(`SELECT FROM message_vectors HAVING bool_and(${condition})`);
+  await embedded('old');
+  assert.match(await firstByMeaning('old', ABOUT_DOG), /Rex/);
+}
+
+test('without the setting, nothing is sent or created', async () => {
+  await say('old', [PUPPY, ...SMALL_TALK]);
+  await say('deleted', ['In the bin.']);
+  await send('/contexts/deleted', 'DELETE');
+  await site.archived('deleted');
+  await site.untilRows(`SELECT FROM fastpaca_images WHERE context_id = 'old'`);
+  const answer = await recall('old', ABOUT_DOG);
+  assert.deepEqual(Object.keys(answer), ['passages', 'used_tokens', 'searched']);
+  assert.deepEqual(answer.passages, []);
+  assert.deepEqual(await query(`SELECT FROM pg_class WHERE relname = 'message_vectors'`), []);
+  assert.deepEqual(model.calls, []);
+});
+
+test('the job names a missing pgvector and a refused key, and recall goes by words', async () => {
+  model.reply = () => ({ status: 401 });
+  await restartWith('first');
+  await site.untilJobFails(/CREATE EXTENSION vector/);
+  assert.match((await recall('old', 'Rex')).meaning_reason, /pgvector/);
+  await postgres.query('CREATE EXTENSION vector SCHEMA "Extensions"');
+  await site.untilJobFails(/401: check FASTPACA_EMBEDDING_KEY/);
+  assert.match(JSON.stringify(await recall('old', 'Rex')), /puppy.*"meaning":false/);
+});
+
+test('earlier messages get their vectors, and those of a deleted context after its undelete', async () => {
+  model.reply = () => undefined;
+  await untilAllAre(`model = 'first'`);
+  assert.equal(model.timesGot('In the bin.'), 0);
+  await send('/contexts/deleted/undelete', 'POST');
+  await embedded('deleted');
+  assert.deepEqual(await seqsWithVector('deleted'), [1]);
+});
+
+test('the vectors of two models are never compared', async () => {
+  const gate = Promise.withResolvers<undefined>();
+  model.reply = ({ input }) => (input.length > 1 ? gate.promise : undefined);
+  await restartWith('second');
+  await site.untilRows('TABLE fastpaca_unembedded');
+  const { meaning, passages } = await recall('old', ABOUT_DOG);
+  assert.deepEqual({ meaning, passages }, { meaning: false, passages: [] });
+  gate.resolve(undefined);
+  await untilAllAre(`model = 'second'`);
+
+  model.dimensions = 3072;
+  assert.equal((await recall('old', ABOUT_DOG)).meaning, false);
+  await untilAllAre('dimensions = 3072');
+});
+
+test('vectors return after a TRUNCATE, and after their table is dropped', async () => {
+  await assert.rejects(query('DROP TABLE message_vectors'), /other objects depend on it/);
+  for (const statement of ['TRUNCATE message_vectors', 'DROP TABLE message_vectors CASCADE']) {
+    await query(statement);
+    await untilAllAre('true');
+  }
+});
+
+test('without the setting, vectors still go with their messages, and the tables can be dropped', async () => {
+  await restartWith('');
+  await send('/contexts/deleted/messages/1?erase=true', 'DELETE');
+  await site.archived('deleted');
+  assert.deepEqual(await seqsWithVector('deleted'), []);
+  await query('DROP TABLE message_vectors, fastpaca_unembedded, fastpaca_embedding CASCADE');
+  await say('later', ['Still archived.']);
+  await site.archived('later');
+});
