@@ -46,7 +46,7 @@ export function pausedTurnOf(
   const cached = parts.pauses.get(pauseKey(call, token));
   if (cached !== undefined) {
     const { recipe, context } = cached;
-    return { recipe, conversation: new StoredConversation(parts.store, context, client) };
+    return { recipe, conversation: new StoredConversation(parts, context, client) };
   }
   const paused = log.messages
     .map(receiptOf)
