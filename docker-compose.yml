@@ -8,6 +8,7 @@
 #
 # For the gateway and summaries, set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL in your shell or in .env. With the key
 # of either, the nodes refuse an open API: add deploy/compose/access.yml, and give a key the right generate.
+# For recall by meaning, also set FASTPACA_EMBEDDING_MODEL: docs/recall.md.
 
 x-node: &node
   build: .
@@ -38,6 +39,9 @@ x-environment: &environment
   FASTPACA_ANTHROPIC_KEY:
   FASTPACA_UPSTREAM_HEADERS:
   FASTPACA_SUMMARY_MODEL:
+  FASTPACA_EMBEDDING_MODEL:
+  FASTPACA_EMBEDDING_URL:
+  FASTPACA_EMBEDDING_KEY:
 
 services:
   fastpaca-1:
@@ -68,7 +72,8 @@ services:
     volumes: ["fastpaca-3:/data"]
 
   postgres:
-    image: postgres:18
+    # postgres:18 with pgvector. Another Debian than trixie could sort the indexes of an existing volume differently.
+    image: pgvector/pgvector:pg18-trixie
     restart: unless-stopped
     environment:
       POSTGRES_USER: fastpaca

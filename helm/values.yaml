@@ -68,7 +68,7 @@ archiver:
 
 # The model server that writes summaries: docs/summaries.md.
 upstream:
-  # Base URL of OpenAI's API, such as https://api.openai.com/v1. Without it and anthropic.url, the members call no model.
+  # Base URL of OpenAI's API, such as https://api.openai.com/v1. Without it and anthropic.url, the members call no chat model.
   url: ""
   # Its key, or an existing Secret and its key. Both empty: the server needs none.
   key: ""
@@ -89,6 +89,17 @@ anthropic:
   key: ""
   existingSecret: ""
   existingSecretKey: anthropic-key
+
+# Recall by meaning: docs/recall.md. It needs the archiver, and pgvector in its database.
+embedding:
+  # Such as text-embedding-3-small. It gets the texts of all messages. Empty: recall goes by words.
+  model: ""
+  # Base URL of its server, to which upstream.caSecret applies too. Empty: upstream.url, with the upstream's key.
+  url: ""
+  # The key for that URL, or an existing Secret and its key.
+  key: ""
+  existingSecret: ""
+  existingSecretKey: embedding-key
 
 # Settings of applications, as in FASTPACA_APPS_FILE: docs/apps.md. Such as {support: {ttl_seconds: 2592000}}.
 # The first entry restarts the members; later changes do not. The variable of a key_env comes from configSecrets.
@@ -168,9 +179,10 @@ networkPolicy:
     enabled: false
     # Items of egress.to for auth.jwt.jwksUrl. Empty: any address, since a policy cannot name a host.
     jwksTo: []
-    # The same for upstream.url, anthropic.url and the upstreams of apps.
+    # The same for upstream.url, anthropic.url, embedding.url and the upstreams of apps.
     upstreamTo: []
     anthropicTo: []
+    embeddingTo: []
     appsTo: []
     # Items of egress, such as Postgres, the webhook and the trace collector.
     rules: []

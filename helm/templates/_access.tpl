@@ -46,6 +46,12 @@ FASTPACA_UPSTREAM_HEADERS: {{ join "," . | quote }}
 {{- with (.Values.upstream | default dict).summaryModel }}
 FASTPACA_SUMMARY_MODEL: {{ . | quote }}
 {{- end }}
+{{- with (.Values.embedding | default dict).model }}
+FASTPACA_EMBEDDING_MODEL: {{ . | quote }}
+{{- end }}
+{{- with (.Values.embedding | default dict).url }}
+FASTPACA_EMBEDDING_URL: {{ . | quote }}
+{{- end }}
 {{- end }}
 
 {{- define "fastpaca.isOpen" -}}
@@ -67,7 +73,7 @@ FASTPACA_SUMMARY_MODEL: {{ . | quote }}
 {{- if and (or $jwt.issuer $jwt.audience $jwt.contexts $jwt.tenant $jwt.rights) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.contexts, tenant, rights, issuer and audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
 {{- if and $jwt.existingSecret (hasKey $config "FASTPACA_JWT_SECRET") }}{{ fail "give auth.jwt.existingSecret or config.FASTPACA_JWT_SECRET, not both" }}{{ end }}
 {{- /* Secrets of configSecrets may have a URL, or keys. */}}
-{{- range $name := list "upstream" "anthropic" }}
+{{- range $name := list "upstream" "anthropic" "embedding" }}
 {{- $server := get $.Values $name | default dict }}
 {{- if and $server.key $server.existingSecret }}{{ fail (printf "give %s.key or %s.existingSecret, not both" $name $name) }}{{ end }}
 {{- if and (or $server.key $server.existingSecret) (not $.Values.configSecrets) }}
@@ -83,6 +89,10 @@ FASTPACA_SUMMARY_MODEL: {{ . | quote }}
 {{- end }}
 {{- $upstream := .Values.upstream | default dict }}
 {{- if and (or $upstream.headers $upstream.summaryModel) (not (or $upstream.url (.Values.anthropic | default dict).url .Values.apps .Values.configSecrets)) }}{{ fail "upstream.headers and summaryModel need upstream.url or anthropic.url" }}{{ end }}
+{{- if (.Values.embedding | default dict).model }}
+{{- if not .Values.archiver.enabled }}{{ fail "embedding.model needs archiver.enabled, and a database with pgvector" }}{{ end }}
+{{- if not (or .Values.embedding.url $upstream.url $config.FASTPACA_UPSTREAM_URL .Values.configSecrets) }}{{ fail "embedding.model needs embedding.url or upstream.url" }}{{ end }}
+{{- end }}
 {{- range $name, $_ := include "fastpaca.accessVariables" . | fromYaml }}
 {{- if hasKey $config $name }}{{ fail (printf "another value sets %s already: remove config.%s" $name $name) }}{{ end }}
 {{- end }}

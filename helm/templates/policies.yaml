@@ -46,17 +46,13 @@ spec:
       to: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
-    {{- with (.Values.upstream | default dict).url }}
+    {{- range $name := list "upstream" "anthropic" "embedding" }}
+    {{- with (get $.Values $name | default dict).url }}
     - ports: [{port: {{ include "fastpaca.port" . }}, protocol: TCP}]
-      {{- with $egress.upstreamTo }}
+      {{- with get $egress (print $name "To") }}
       to: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
-    {{- with (.Values.anthropic | default dict).url }}
-    - ports: [{port: {{ include "fastpaca.port" . }}, protocol: TCP}]
-      {{- with $egress.anthropicTo }}
-      to: {{- toYaml . | nindent 8 }}
-      {{- end }}
     {{- end }}
     {{- range .Values.apps }}
     {{- $url := ((. | default dict).upstream | default dict).url | default "" }}

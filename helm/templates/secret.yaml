@@ -40,7 +40,7 @@ type: Opaque
 data:
   DATABASE_URL: {{ .Values.archiver.databaseUrl | b64enc | quote }}
 {{- end }}
-{{- range $name := list "upstream" "anthropic" }}
+{{- range $name := list "upstream" "anthropic" "embedding" }}
 {{- with (get $.Values $name | default dict).key }}
 ---
 apiVersion: v1

@@ -28,11 +28,10 @@ spec:
       annotations:
         # Restarts the members when given secrets change.
         checksum/given-secrets: {{ toJson (list (omit .Values.auth "keysSecret" "jwt") .Values.archiver.databaseUrl .Values.metrics.token) | sha256sum }}
-        {{- with $upstream.key }}
-        checksum/upstream-key: {{ sha256sum . }}
+        {{- range $name := list "upstream" "anthropic" "embedding" }}
+        {{- with (get $.Values $name | default dict).key }}
+        checksum/{{ $name }}-key: {{ sha256sum . }}
         {{- end }}
-        {{- with $anthropic.key }}
-        checksum/anthropic-key: {{ sha256sum . }}
         {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
@@ -110,19 +109,15 @@ spec:
             - name: {{ $name }}
               value: {{ $value | quote }}
             {{- end }}
-            {{- if $upstream.key }}
-            - name: FASTPACA_UPSTREAM_KEY
-              valueFrom: {secretKeyRef: {name: {{ include "fastpaca.name" . }}-upstream, key: upstream-key}}
-            {{- else if $upstream.existingSecret }}
-            - name: FASTPACA_UPSTREAM_KEY
-              valueFrom: {secretKeyRef: {name: {{ $upstream.existingSecret | quote }}, key: {{ $upstream.existingSecretKey | default "upstream-key" | quote }}}}
+            {{- range $name := list "upstream" "anthropic" "embedding" }}
+            {{- $server := get $.Values $name | default dict }}
+            {{- if $server.key }}
+            - name: FASTPACA_{{ upper $name }}_KEY
+              valueFrom: {secretKeyRef: {name: {{ include "fastpaca.name" $ }}-{{ $name }}, key: {{ $name }}-key}}
+            {{- else if $server.existingSecret }}
+            - name: FASTPACA_{{ upper $name }}_KEY
+              valueFrom: {secretKeyRef: {name: {{ $server.existingSecret | quote }}, key: {{ $server.existingSecretKey | default (print $name "-key") | quote }}}}
             {{- end }}
-            {{- if $anthropic.key }}
-            - name: FASTPACA_ANTHROPIC_KEY
-              valueFrom: {secretKeyRef: {name: {{ include "fastpaca.name" . }}-anthropic, key: anthropic-key}}
-            {{- else if $anthropic.existingSecret }}
-            - name: FASTPACA_ANTHROPIC_KEY
-              valueFrom: {secretKeyRef: {name: {{ $anthropic.existingSecret | quote }}, key: {{ $anthropic.existingSecretKey | default "anthropic-key" | quote }}}}
             {{- end }}
             {{- if .Values.metrics.token }}
             - name: FASTPACA_METRICS_TOKEN

@@ -17,6 +17,7 @@ const IMAGE = { NODE_ENV: 'production', FASTPACA_RAFT_DATA_DIR: Hosts.DATA, FAST
 
 interface Service {
   readonly build?: string;
+  readonly image?: string;
   readonly environment?: Readonly<Record<string, string | null>>;
   readonly ports?: readonly string[];
   readonly volumes: readonly string[];
@@ -90,6 +91,17 @@ test('deploy/compose/apps.yml mounts the folder of the settings of applications'
     const added = services[name] ?? assert.fail(`${name} lacks the settings`);
     const { appsFile } = loadConfig({ ...environment(node), ...environment(added) });
     assert.ok(added.volumes[0]?.endsWith(`}:${dirname(appsFile ?? '')}:ro`), name);
+  }
+});
+
+test('variables of the shell turn on recall by meaning, for which Postgres has pgvector', () => {
+  const { services, nodes } = compose();
+  assert.match(services['postgres']?.image ?? '', /^pgvector\/pgvector:pg18-/);
+  const shell = { FASTPACA_EMBEDDING_MODEL: 'm', FASTPACA_EMBEDDING_URL: 'http://models/v1', FASTPACA_EMBEDDING_KEY: 'k' };
+  for (const [, node] of nodes) {
+    assert.equal(loadConfig(environment(node)).embedding, null);
+    const { embedding } = loadConfig({ ...environment(node, shell), FASTPACA_KEYS_FILE: '/keys/keys.json' });
+    assert.partialDeepStrictEqual(embedding, { model: 'm', url: 'http://models/v1', key: 'k' });
   }
 });
 
