@@ -102,6 +102,17 @@ test('every query of the dashboard returns series, of the chosen cluster only', 
   await until('series for every query', retry, 30_000, async () => missing.map(({ title, expr }) => `${title}: ${expr}`).join('\n'));
 });
 
+test('the dashboard sums the backlogs of nodes, but not that of vectors, which is of the cluster', async () => {
+  const { panels } = JSON.parse(readFileSync(join(ROOT, 'deploy/prometheus/dashboard.json'), 'utf8'));
+  const expr = panels.find(({ title }: { title: string }) => title === 'Backlog of jobs').targets[0].expr.replace(/\$\w+/g, '');
+  const seriesOf = (name: string) => ['a', 'b'].map((node) => ({ series: `fastpaca_job_backlog{job="fastpaca",instance="${node}",name="${name}"}`, values: '5' }));
+  const samples = [{ labels: '{name="archive"}', value: 10 }, { labels: '{name="vectors"}', value: 5 }];
+  const unit = { interval: '1m', input_series: ['archive', 'vectors'].flatMap(seriesOf), promql_expr_test: [{ expr, exp_samples: samples }] };
+  const file = join(cluster.dir, 'backlog.yml');
+  writeFileSync(file, JSON.stringify({ tests: [unit] }));
+  await run(tool('promtool'), ['test', 'rules', file]);
+});
+
 test('the chart has the same alerts and the same dashboard', () => {
   for (const name of ['alerts.yml', 'dashboard.json']) {
     assert.equal(readFileSync(join(ROOT, 'helm/files', name), 'utf8'), readFileSync(join(ROOT, 'deploy/prometheus', name), 'utf8'), `copy deploy/prometheus/${name} to helm/files/`);
