@@ -19,9 +19,12 @@ BEGIN
       USING HINT = 'Name its schema: PGOPTIONS=-csearch_path=SCHEMA psql ...';
   END IF;
   -- VACUUM would skip the tables with a mere warning.
-  IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = 'messages'::regclass), 'USAGE') THEN
+  IF EXISTS (
+    SELECT FROM pg_class WHERE NOT pg_has_role(relowner, 'USAGE') AND oid IN ('messages'::regclass,
+      to_regclass('message_vectors'), to_regclass('fastpaca_unembedded'), to_regclass('fastpaca_embedding'))
+  ) THEN
     RAISE 'the role % does not own the archive', current_user
-      USING HINT = 'Connect as its owner or as a superuser.';
+      USING HINT = 'Connect as the owner of all its tables, or as a superuser.';
   END IF;
 END $$;
 
@@ -32,17 +35,21 @@ WHERE (m.context_id, m.seq) = (w.context_id, w.seq) AND m.role = '';
 SELECT pg_has_role(datdba, 'USAGE') AS owns_database, current_setting('is_superuser') AS is_superuser
 FROM pg_database WHERE datname = current_database() \gset
 
+-- The last three exist only after recall by meaning was turned on.
+SELECT concat_ws(', ', 'contexts, messages, message_words',
+  to_regclass('message_vectors'), to_regclass('fastpaca_unembedded'), to_regclass('fastpaca_embedding')) AS sampled \gset
+
 -- Replaces the samples that are still taken, as for expression indexes.
 BEGIN;
-LOCK contexts, messages, message_words IN SHARE UPDATE EXCLUSIVE MODE;
+LOCK :sampled IN SHARE UPDATE EXCLUSIVE MODE;
 \if :is_superuser
   -- ANALYZE keeps those of an empty table.
-  \set tables 'ANY (''{contexts,messages,message_words}''::regclass[])'
+  \set tables 'ANY (''{' :sampled '}''::regclass[])'
   DELETE FROM pg_statistic
   WHERE starelid = :tables OR starelid IN (SELECT indexrelid FROM pg_index WHERE indrelid = :tables);
   DELETE FROM pg_statistic_ext_data WHERE stxoid IN (SELECT oid FROM pg_statistic_ext WHERE stxrelid = :tables);
 \endif
-ANALYZE contexts, messages, message_words;
+ANALYZE :sampled;
 COMMIT;
 
 -- A rewrite copies deleted rows while an older transaction can still see them.
@@ -75,7 +82,7 @@ BEGIN
 END $$;
 
 -- A plain VACUUM leaves bytes in the free space of pages, and words in the index.
-VACUUM FULL contexts, compactions, messages, message_words, model_calls, fastpaca_labels,
+VACUUM FULL :sampled, compactions, model_calls, fastpaca_labels,
   fastpaca_calls, fastpaca_tools, fastpaca_images, fastpaca_image_pages, fastpaca_image_marks;
 
 \if :owns_database

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { readdir, readFile } from 'node:fs/promises';
-import { dirname, join, relative } from 'node:path';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { PostgresServer } from '../support/postgres.ts';
+import { filesWith } from '../support/postgres-files.ts';
 import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 
@@ -30,19 +30,6 @@ function messages(word: string): object[] {
     parts: [{ type: 'text', text: `${word}${i} ${i === 0 ? noise : ''}` }],
     metadata: { about: word },
   }));
-}
-
-async function filesWith({ dataDir }: PostgresServer, word: string): Promise<string[]> {
-  const found: string[] = [];
-  for (const file of await readdir(dataDir, { recursive: true, withFileTypes: true })) {
-    if (!file.isFile()) continue;
-    const path = join(file.parentPath, file.name);
-    const bytes = await readFile(path).catch((error) => {
-      if (error.code !== 'ENOENT') throw error;
-    });
-    if (bytes?.includes(word)) found.push(relative(dataDir, path));
-  }
-  return found;
 }
 
 /** Tables of the archive, and the statistics, with the word in a row. Bytes print as hex. */

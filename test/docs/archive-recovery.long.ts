@@ -1,6 +1,6 @@
 /** The manual's procedures with Postgres: the test runs their blocks, and starts the nodes. */
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readFileSync } from 'node:fs';
+import { cpSync, existsSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -8,29 +8,8 @@ import { fill, logsOf, say, send, TRIMMING } from '../support/archived-store.ts'
 import { listen } from '../support/ports.ts';
 import { PostgresServer, queryOnce } from '../support/postgres.ts';
 import { call, startCluster, until, type NodeProcess } from '../support/processes.ts';
-import { ROOT } from '../support/programs.ts';
 import { Standby } from '../support/standby.ts';
-import { Terminal } from './terminal.ts';
-
-function blocksOf(heading: string, page = 'archive-recovery'): string[] {
-  const sections = readFileSync(join(ROOT, `docs/${page}.md`), 'utf8').split(/\n#+ /);
-  const section = sections.find((text) => text.startsWith(heading)) ?? assert.fail();
-  return [...section.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = '']) => block);
-}
-
-/** Runs a block in a shell with default options. Answers yes where a command asks. */
-async function attempt(block: string | undefined, env: Record<string, string>) {
-  const variables = Object.entries(env).map(([name, value]) => `${name}='${value}'`);
-  const commands = block?.replace(/archive (adopt|detach)/, '$& --yes') ?? assert.fail();
-  const terminal = await Terminal.open({});
-  return terminal.run(['set +o pipefail', ...variables, commands].join('\n'));
-}
-
-async function run(block: string | undefined, env: Record<string, string>): Promise<string> {
-  const { isOk, output } = await attempt(block, env);
-  assert.ok(isOk, output);
-  return output;
-}
+import { attempt, blocksOf, run } from './procedures.ts';
 
 /** The same database, over connections that break when a dump asks for the messages. */
 async function breakingOff(url: string): Promise<string> {
