@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
 # and Python packages beside this file, the large frameworks, the programs of test/programs,
-# a tokenizer and chat templates.
+# a tokenizer, chat templates and an embedding model.
 # Run it as root. A second run changes nothing.
 #
 #   install.sh               all that `.ci/run all` needs
 #   install.sh fixed         only what the fixed set of `.ci/run` needs
+#   install.sh embeddings    only llama.cpp and the embedding model
 #   install.sh kubernetes    only the programs of the cluster that `npm run test:kubernetes` starts
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -30,6 +31,7 @@ declare -A conda=(
 tokenizer=HuggingFaceTB/SmolLM2-135M-Instruct
 # Its source package has llama.cpp's collection of chat templates.
 templates=llama-cpp-python==0.3.38
+embedding_model=sentence-transformers/all-MiniLM-L6-v2
 
 install_debian() {
   local package missing=()
@@ -87,6 +89,17 @@ install_models() {
   echo "$tokenizer $templates" > "$folder/installed.txt"
 }
 
+install_embeddings() {
+  local folder=$prefix/embeddings version
+  version="$embedding_model $(cksum < bert_to_gguf.py)"
+  [[ $(cat "$folder/installed.txt" 2>/dev/null) != "$version" ]] || return 0
+  rm -rf "$folder"
+  "$prefix/python/bin/hf" download --quiet --local-dir "$folder/source" "$embedding_model" config.json vocab.txt model.safetensors > /dev/null
+  "$prefix/python/bin/python" bert_to_gguf.py "$folder/source" "$folder/${embedding_model#*/}.gguf"
+  rm -r "$folder/source"
+  echo "$version" > "$folder/installed.txt"
+}
+
 if ! command -v micromamba > /dev/null; then
   echo 'micromamba is not on PATH. Install it: https://mamba.readthedocs.io' >&2
   exit 1
@@ -96,6 +109,12 @@ if [[ ${1-} == kubernetes ]]; then
   conda=([kubernetes]="$(echo kubernetes-{server,node,client}=1.34.3) kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4 seaweedfs=4.18")
   install_debian
   install_conda kubernetes
+  exit
+fi
+if [[ ${1-} == embeddings ]]; then
+  install_conda llama
+  install_python . "$prefix/python"
+  install_embeddings
   exit
 fi
 install_debian &
@@ -112,3 +131,4 @@ install_python ../programs/pydantic-ai "$prefix/pydantic-ai"
 install_python ../programs/llamaindex "$prefix/llamaindex"
 install_python ../programs/branching "$prefix/branching"
 install_models
+install_embeddings

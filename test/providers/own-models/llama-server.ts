@@ -11,7 +11,7 @@ import type { TestContext } from 'node:test';
 import { newDirectory } from '../../storage/stores.ts';
 import { freePort } from '../../support/ports.ts';
 import { call, until } from '../../support/processes.ts';
-import { tool } from '../../support/tools.ts';
+import { installed, tool, TOOLS } from '../../support/tools.ts';
 import { modelFile, python } from './python.ts';
 
 export const CONTEXT_TOKENS = 4096;
@@ -79,6 +79,12 @@ export async function serveModel(
   await python(['scripted_model.py', modelFile('tokenizer'), model], { markers, script });
   const options = ['--model', model, '--ctx-size', String(contextTokens), ...slots];
   return serve(t, [...options, ...(file === null ? [] : ['--chat-template-file', file])]);
+}
+
+/** Serves the real all-MiniLM-L6-v2 until the test ends. Returns the server's address. */
+export function serveEmbeddings(t: TestContext): Promise<string> {
+  const model = installed('The embedding model', join(TOOLS, 'embeddings/all-MiniLM-L6-v2.gguf'));
+  return serve(t, ['--model', model, '--embeddings']);
 }
 
 async function serve(t: TestContext, options: readonly string[]): Promise<string> {
