@@ -245,6 +245,10 @@ export interface components {
                 tokens: number;
                 /** False if a bound or the archive has ended the search. */
                 complete: boolean;
+                /** Only with an embedding model: whether vectors took part in the ranking. */
+                meaning?: boolean;
+                /** Why they did not. */
+                meaning_reason?: string;
             };
             /** With turns=true: seqs of the questions, which begin turns. */
             turns?: number[];
@@ -311,6 +315,10 @@ export interface components {
                 tokens: number;
                 /** False if a bound or the archive has ended the search. */
                 complete: boolean;
+                /** Only with an embedding model: whether vectors took part in the ranking. */
+                meaning?: boolean;
+                /** Why they did not. */
+                meaning_reason?: string;
             };
             /** With for=…: parts of the whole window that this format leaves out. `seq` is null in a replacement. */
             omitted?: {
@@ -427,7 +435,7 @@ export interface components {
         };
         ClusterJobs: {
             jobs: {
-                name: "archive" | "expiry" | "erasure" | "webhook" | "summaries" | "scrubber" | "backup";
+                name: "archive" | "expiry" | "erasure" | "webhook" | "summaries" | "scrubber" | "backup" | "vectors";
                 /** Null for backups, which belong to the cluster. */
                 node: string | null;
                 state: "ok" | "behind" | "failing" | "off";
@@ -769,6 +777,10 @@ export interface components {
                     /** False if a bound has left something out, or a context is lost. */
                     complete: boolean;
                 };
+                /** Only with an embedding model: whether vectors took part in the ranking. */
+                meaning?: boolean;
+                /** Why they did not. */
+                meaning_reason?: string;
             };
             summarise: {
                 /** False without a text, or if an edit or another worker came first. */

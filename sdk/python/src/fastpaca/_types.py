@@ -68,7 +68,14 @@ class Version(TypedDict):
     version: int
 
 
-class WindowRecall(TypedDict):
+class _Meaning(TypedDict, total=False):
+    meaning: bool
+    """Only with an embedding model: whether vectors took part in the ranking."""
+    meaning_reason: str
+    """Why they did not."""
+
+
+class WindowRecall(_Meaning):
     seqs: list[int]
     tokens: int
     complete: bool
@@ -247,7 +254,7 @@ class Searched(TypedDict):
     """False if a bound ended the scan, which goes from the newest message to the oldest."""
 
 
-class Recalled(TypedDict):
+class Recalled(_Meaning):
     passages: list[Passage]
     used_tokens: int
     searched: Searched
