@@ -5,7 +5,7 @@ import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
 import { Apps } from '../config/apps.ts';
 import { ConfigError, isOpen, loadConfig } from '../config/config.ts';
-import { endpointsOf, upstreamName } from '../config/upstream-settings.ts';
+import { embeddingName, endpointsOf, upstreamName } from '../config/upstream-settings.ts';
 import { readPricesFile } from '../config/prices-file.ts';
 import type { Config } from '../config/config.ts';
 import { messageOf } from '../base/errors.ts';
@@ -33,6 +33,7 @@ export async function checkStart(environment: Environment): Promise<Findings> {
     (type === 'archive_unusable' ? problems : notes).push(message);
   }
   for (const endpoint of endpointsOf(config.upstream)) notes.push(`the upstream is ${upstreamName(endpoint)}; it was not called`);
+  if (config.embedding !== null) notes.push(`the embedding model is ${embeddingName(config.embedding)}; it was not called`);
   if (isOpen(config)) notes.push('FASTPACA_API_KEY is not set: the API is open');
   if (config.clusterSeeds.length > 0 && config.clusterSecrets.length === 0) notes.push('FASTPACA_CLUSTER_SECRET is not set: any node can be a founding member of the cluster, and none can join later');
   return { problems, notes };

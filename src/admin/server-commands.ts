@@ -41,6 +41,8 @@ Run a store with its console in this folder, until Ctrl-C.
   --restore FROM  only make a new cluster from a backup or a data directory
   --upstream URL  the model server of gateway and summaries; short for --upstream-url
   --anthropic URL the model server for Anthropic's API; short for --anthropic-url
+  --embedding-model NAME
+                  recall by meaning; the model gets all messages, and the archive needs pgvector
   --json          log JSON lines; the default without a terminal
   --pretty        print addresses and problems as text; the default on a terminal
 `;

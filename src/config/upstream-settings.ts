@@ -75,6 +75,10 @@ export function upstreamName({ api, url }: Pick<ApiEndpoint, 'api' | 'url'>): st
   return api === 'anthropic' ? `${name} (Anthropic's API)` : name;
 }
 
+export function embeddingName({ model, url }: EmbeddingSettings): string {
+  return `${model} at ${upstreamName({ api: 'openai', url })}`;
+}
+
 /** Anthropic's packages add /v1 to their base URL. People often type it too. */
 export function withV1(url: string): string {
   if (url === ECHO) return url;

@@ -1,7 +1,7 @@
 /** The log for a person at a terminal: the addresses of the node, then problems as plain lines. */
 import { resolve } from 'node:path';
 import { isLoopback, isOpen, type Config } from '../config/config.ts';
-import { endpointsOf } from '../config/upstream-settings.ts';
+import { embeddingName, endpointsOf } from '../config/upstream-settings.ts';
 import { PROGRAM_VERSION } from '../base/constants.ts';
 import { createLogger, type NodeLogger } from './log.ts';
 
@@ -34,7 +34,7 @@ export function createTerminalLogger(config: Config, shown: Config['logLevel']):
     const isReadiness = line.type === 'readiness';
     if (isReadiness && line['status'] === 'ready' && !hasGreeted) {
       hasGreeted = true;
-      return greeting(config) + lastRows;
+      return greeting(config) + recallRow(config) + lastRows;
     }
     if (line.type === 'upstream_checked') {
       unchecked--;
@@ -62,6 +62,11 @@ function greeting(config: Config): string {
   Data     ${resolve(config.dataDir)}
   Access   ${accessOf(config)}
 `;
+}
+
+function recallRow({ embedding }: Config): string {
+  if (embedding === null) return '';
+  return `  Recall   by meaning: messages go to ${embeddingName(embedding)}\n`;
 }
 
 function upstreamRow(summary: string): string {

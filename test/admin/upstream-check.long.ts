@@ -44,6 +44,20 @@ test('the banner has a row for each upstream', async (t) => {
   await shows(/Upstream echo answers.*\n {2}Upstream echo \(Anthropic's API\) answers.*\n\n/);
 });
 
+test('the banner says where the messages go for their vectors', async (t) => {
+  const archive = [
+    '--archiver-enabled',
+    `--database-url=postgres://127.0.0.1:${await freePort()}/x`,
+  ];
+  const { shows } = await start(t, [
+    '--pretty',
+    '--upstream=echo',
+    '--embedding-model=m',
+    ...archive,
+  ]);
+  await shows(/Recall {3}by meaning: messages go to m at echo\n/);
+});
+
 test('a local cluster names echo, and its nodes continue one conversation', async (t) => {
   const { port, shows } = await start(t, ['--cluster', '--upstream', 'echo']);
   await shows(ECHO_ROW);
