@@ -2,6 +2,7 @@
 import { recalledSeqs } from 'client/recalled.ts';
 import type { ContextInfo, Window, WindowMessage } from 'client/types.ts';
 import { endsWithOwnRequest } from 'diagnostics/own-requests.ts';
+import { MAY_DIFFER, meaningSentences } from 'diagnostics/recalled.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
 import { call, contextPath } from '../api.ts';
@@ -21,6 +22,8 @@ export interface WindowMarks {
   readonly summary: readonly WindowMessage[];
   /** The passages, and the question that they stand before. */
   readonly recalled: { readonly message: WindowMessage; readonly seq: number } | null;
+  /** Whether meaning took part in that recall. Empty without an embedding model. */
+  readonly meaning: readonly string[];
 }
 
 /** Null if the window has the whole conversation. */
@@ -44,6 +47,7 @@ export async function loadMarks(
     isOnlyStored: endsWithOwnRequest(window),
     summary: messages.filter((message) => message.seq === undefined && message !== passages),
     recalled: passages && question?.seq ? { message: passages, seq: question.seq } : null,
+    meaning: meaningSentences(window.recalled ?? {}),
   };
 }
 
@@ -61,7 +65,7 @@ export function leftOutNotice({ id, message_count: count }: ContextInfo, marks: 
 export function marksBefore(id: string, seq: number, marks: WindowMarks | null): Html | null {
   if (marks === null) return null;
   return html`${seq === marks.firstSeq ? beginning(marks) : null}
-  ${seq === marks.recalled?.seq ? recall(id, marks.recalled.message) : null}`;
+  ${seq === marks.recalled?.seq ? recall(id, marks.recalled.message, marks) : null}`;
 }
 
 function beginning({ leftOut, summary }: WindowMarks): Html {
@@ -72,12 +76,13 @@ function beginning({ leftOut, summary }: WindowMarks): Html {
   </div>`;
 }
 
-function recall(id: string, message: WindowMessage): Html {
+function recall(id: string, message: WindowMessage, { meaning }: WindowMarks): Html {
   const links = (recalledSeqs(message) ?? []).map(
     (seq) => html` <a href=${linkTo(['conversations', id], { seq })}>#${seq}</a>`,
   );
   return html`<div class="window-mark">
     <p class="ways"><strong>Recalled for this question</strong> from${links}</p>
+    ${meaning.map((sentence) => html`<p>${sentence} ${MAY_DIFFER}</p>`)}
     ${blocksOf(message.parts).map(content)}
   </div>`;
 }

@@ -3,6 +3,7 @@ import type { ContextInfo, Message } from 'client/types.ts';
 import type { HeldMessages } from 'diagnostics/held-messages.ts';
 import { isImported } from 'diagnostics/imported.ts';
 import { requestText, sizeText } from 'diagnostics/own-requests.ts';
+import { MAY_DIFFER } from 'diagnostics/recalled.ts';
 import { html } from 'htm/preact';
 import { textWith } from '../../src/messages/phrases.ts';
 import { previewOf } from '../conversations/previews.ts';
@@ -41,7 +42,8 @@ export function AnswerLine({
   if (next === null && phrase === '') return null;
   const has = phrase !== '' && window.messages.some(({ parts }) => textWith(parts, phrase));
   const found = html`<strong>“<bdi>${phrase}</bdi>” is ${has ? '' : 'not '}in this window.</strong>`;
-  return html`<p class="notice written">${next === null ? null : quoted(info, next.message)} ${phrase === '' ? null : found}</p>`;
+  const mayDiffer = next !== null && window.recalled?.meaning !== undefined;
+  return html`<p class="notice written">${next === null ? null : quoted(info, next.message)} ${phrase === '' ? null : found}${mayDiffer ? html` <span>${MAY_DIFFER}</span>` : null}</p>`;
 }
 
 function phraseIn(held: HeldMessages, phrase: string): Html {

@@ -1,6 +1,13 @@
 /** Page "Why didn't it know this?": a phrase, and whether each later answer had it in its window. */
 import { sizeText } from 'diagnostics/own-requests.ts';
-import { hasWindow, historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'diagnostics/why-text.ts';
+import {
+  explanationOf,
+  hasWindow,
+  historyOf,
+  labelOf,
+  summaryOf,
+  timeOf,
+} from 'diagnostics/why-text.ts';
 import { tracePhrase, type Answer, type Mention, type Trace } from 'diagnostics/why.ts';
 import type { TraceQuery } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
@@ -65,8 +72,8 @@ function lines(id: string, { phrase, mentions, answers }: Trace): Html[] {
     .map((one) => ({ seq: one.seq, isPlain: false, line: mentionLine(id, one, phrase) }));
   const answered = answers.map((one, index) => {
     const before = answers[index - 1];
-    const isChange = before === undefined || reasonOf(before.verdict) !== reasonOf(one.verdict);
-    const isPlain = one.verdict.state === 'had' && !isChange;
+    const isChange = before === undefined || explanationOf(before) !== explanationOf(one);
+    const isPlain = one.verdict.state === 'had' && one.meaning === undefined && !isChange;
     return { seq: one.seq, isPlain, line: answerLine(id, one, { phrase, isChange }) };
   });
   const runs: (typeof said)[] = [];
@@ -103,13 +110,13 @@ function answerLine(
   const window = linkTo(['conversations', id, 'window'], { version, q: phrase });
   return html`<li class=${verdict.state}>
     <p class="facts">
-      <strong class=${colour}>${LABELS[verdict.state]}</strong>
+      <strong class=${colour}>${labelOf(answer)}</strong>
       ${place(id, answer)}
       ${hasWindow(verdict) ? html`<a href=${window}>What the model saw</a>` : null}
       ${request === undefined ? null : html`<span>${sizeText(request)}</span>`}
     </p>
     <p dir="auto"><q>${markedLine(text, phrase)}</q></p>
-    ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}
+    ${isChange ? html`<p class=${colour}>${explanationOf(answer)}</p>` : null}
   </li>`;
 }
 

@@ -1,7 +1,7 @@
-/** The remedy for a failing job follows its cause. */
+/** The remedy for a failing job follows its cause, and a shared backlog counts once. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { jobProblems } from '../../cli/src/diagnostics/jobs.ts';
+import { jobProblems, meaningLines } from '../../cli/src/diagnostics/jobs.ts';
 
 function remedyFor(error: string): string {
   const job = {
@@ -19,4 +19,13 @@ function remedyFor(error: string): string {
 test('the upstream is not blamed for a failure of the store', () => {
   assert.match(remedyFor('raft_unavailable'), /^The store/);
   assert.match(remedyFor('the upstream answered 401'), /^Check the upstream/);
+});
+
+test('the backlog of vectors counts once, and a node without the model is named', () => {
+  const times = { last_success_at: null, last_error: null, last_error_at: null };
+  const a = { ...times, name: 'vectors', node: 'a', state: 'ok', backlog: 7 } as const;
+  const c = { ...a, name: 'archive', node: 'c' } as const;
+  const lines = meaningLines({ jobs: [a, { ...a, node: 'b' }, c], missing: [] });
+  assert.match(lines.join(' '), /is off on c: .* for 7 messages/);
+  assert.deepEqual(meaningLines({ jobs: [c], missing: [] }), []);
 });

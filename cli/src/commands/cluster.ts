@@ -34,7 +34,7 @@ export function cluster(program: Command): void {
     print(['', ...jobLines(jobs)].join('\n'));
   });
 
-  const jobs = group.command('jobs').description('health of archive, expiry, erasure, webhook, summaries, scrubber and backups');
+  const jobs = group.command('jobs').description('health of archive, expiry, erasure, webhook, summaries, vectors, scrubber and backups');
   jobs.action(async () => {
     const answer = await (await connect(jobs)).request<Jobs>({ path: '/cluster/jobs' });
     printResult(jobs, answer, jobLines(answer).join('\n'));

@@ -6,7 +6,7 @@ import { assertRights } from '../access.ts';
 import type { Examined, Found } from '../broken-messages.ts';
 import type { Status } from '../cluster-events.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
-import { askPatiently, jobProblems, missingLines, type Jobs } from '../diagnostics/jobs.ts';
+import { askPatiently, jobProblems, meaningLines, missingLines, type Jobs } from '../diagnostics/jobs.ts';
 import { limitProblems } from '../diagnostics/limits.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
@@ -37,8 +37,8 @@ It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
   with an operator's key, full disks, failing jobs, whether the upstream answers, which models it
-  lists, models without a price under a daily limit, and why no summaries are written; without
-  conversations, it checks only these
+  lists, models without a price under a daily limit, why no summaries are written, and the state
+  of recall by meaning; without conversations, it checks only these
 
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
@@ -99,6 +99,7 @@ async function checkNodes(command: Command, session: Session, waiting: number | 
   await checkLimits(command, session);
   const jobs = await askPatiently(() => session.client.request<Jobs>({ path: '/cluster/jobs' }));
   checkJobs(command, jobs);
+  for (const line of meaningLines(jobs)) (isJson(command) ? note : print)(line);
   explainSummaries(command, jobs, waiting);
 }
 

@@ -2,7 +2,7 @@
 import { InvalidArgumentError, type Command } from 'commander';
 import { phrasesIn } from '../../../src/messages/phrases.ts';
 import { authorize, isJson } from '../connection.ts';
-import { findMessages, recall, type Found, type Hit, type Search } from '../diagnostics/search.ts';
+import { findMessages, hasMatch, recall, type Found, type Hit, type Search } from '../diagnostics/search.ts';
 import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from '../diagnostics/search-text.ts';
 import { scopeOf } from '../listing.ts';
 import { noteOtherTenants } from '../other-tenants.ts';
@@ -21,6 +21,7 @@ const TABLE_LEAD = 12;
 const HELP = `
 A question shows a system prompt only once, even if many conversations have it.
 To list every message with certain words, put each word in double quotes.
+With an embedding model, a question also finds messages without its words.
 In a pipe, each matching message is one line.`;
 
 export function search(program: Command): void {
@@ -53,8 +54,9 @@ export function search(program: Command): void {
     if (context === undefined) await noteOtherTenants(session);
     const isRecent = found.source === 'recent';
     const hasOlder = isRecent && found.results.some(({ messages }) => messages.length === RECENT_MESSAGES_MAX);
-    // A script hears only of what it may have missed.
-    if (isJson(command) && !isRecent && found.searched.complete && !found.isCut) return;
+    const isUnsure = found.meaning === false || (found.meaning && !found.results.some(hasMatch));
+    // A script hears only of what it may have missed, or may mistake for a match.
+    if (isJson(command) && !isRecent && found.searched.complete && !found.isCut && !isUnsure) return;
     note(`${isRecent ? 'There is no archive. ' : ''}${reachOf(found, since)}`);
     if (hasOlder) note(`A conversation shows its newest ${RECENT_MESSAGES_MAX} matches; 'fastpaca why ID PHRASE' shows all.`);
   });
@@ -67,14 +69,17 @@ export function notEmpty(text: string): string {
 }
 
 /** The messages that match, best first. */
-function rowsOf({ source, results }: Found): Row[] {
+function rowsOf({ source, results, meaning, isExact }: Found): Row[] {
   const rows = results.flatMap(({ context, messages }) => messages.map((hit) => ({ context, ...hit, score: hit.score ?? 0 })));
   if (source !== 'recall') return rows.toSorted((a, b) => b.score - a.score || Date.parse(b.inserted_at) - Date.parse(a.inserted_at));
   // Recall also returns the neighbours of a match, and a long message in several passages.
   const byMessage = new Map<string, Row>();
-  for (const { matches, ...row } of rows) {
+  // A hit by meaning cannot be told from a neighbour. It follows the matches of its passage.
+  const hasWords = ({ matches }: Row): boolean => matches?.length !== 0;
+  const hits = meaning && !isExact ? rows.toSorted((a, b) => b.score - a.score || Number(hasWords(b)) - Number(hasWords(a))) : rows.filter(hasWords);
+  for (const { matches: _matches, ...row } of hits) {
     const key = `${row.seq} ${row.context}`;
-    if (matches?.length !== 0 && !byMessage.has(key)) byMessage.set(key, row);
+    if (!byMessage.has(key)) byMessage.set(key, row);
   }
   return [...byMessage.values()];
 }

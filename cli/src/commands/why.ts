@@ -1,6 +1,6 @@
 /** `fastpaca why`: whether the model had a phrase in its window, answer by answer. */
 import type { Command } from 'commander';
-import { historyOf, LABELS, reasonOf, summaryOf } from '../diagnostics/why-text.ts';
+import { explanationOf, historyOf, labelOf, summaryOf } from '../diagnostics/why-text.ts';
 import { sizeText } from '../diagnostics/own-requests.ts';
 import { tracePhrase, type Answer, type Mention } from '../diagnostics/why.ts';
 import { connect, isJson } from '../connection.ts';
@@ -73,10 +73,10 @@ function printAnswers(answers: readonly Answer[]): void {
     const { verdict } = answer;
     const next = answers[index + 1];
     run.push(answer);
-    if (next !== undefined && reasonOf(next.verdict) === reasonOf(verdict)) continue;
-    const label = style(['bold', COLOURS[verdict.state]], `${LABELS[verdict.state]}.`);
+    if (next !== undefined && explanationOf(next) === explanationOf(answer)) continue;
+    const label = style(['bold', COLOURS[verdict.state]], `${labelOf(answer)}.`);
     const columns = answer.request === undefined ? ANSWER_COLUMNS : REQUEST_COLUMNS;
-    print(`\n${label} ${reasonOf(verdict)}\n${table(columns, run)}`);
+    print(`\n${label} ${explanationOf(answer)}\n${table(columns, run)}`);
     run = [];
   }
 }

@@ -6,7 +6,7 @@ import type { Client, Context, Provider, Window } from '../../../sdk/src/index.t
 import { summarySentences, summaryState } from '../diagnostics/compactions.ts';
 import { byReason, type Omitted } from '../diagnostics/omissions.ts';
 import { endsWithOwnRequest, loadNextAnswer, NOT_SENT, requestText } from '../diagnostics/own-requests.ts';
-import { recallSentences } from '../diagnostics/recalled.ts';
+import { MAY_DIFFER, recallSentences } from '../diagnostics/recalled.ts';
 import { connect, isJson } from '../connection.ts';
 import { counted, note, print, printJson, style, table } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';
@@ -80,7 +80,9 @@ async function noteOwnRequest(client: Client, id: string, version: number | unde
 }
 
 export async function printSummary(context: Context, shown: Window): Promise<void> {
-  for (const sentence of [...summarySentences(summaryState(shown, await context.info())), ...recallSentences(shown)]) print(style('dim', sentence));
+  const info = await context.info();
+  for (const sentence of [...summarySentences(summaryState(shown, info)), ...recallSentences(shown)]) print(style('dim', sentence));
+  if (shown.version < info.version && shown.recalled?.meaning !== undefined) print(style('dim', MAY_DIFFER));
 }
 
 const STATES = {

@@ -48,6 +48,11 @@ const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly reme
     remedy: 'Check the disk. A damaged replica is rebuilt from the others.',
   },
   backup: { unit: 'backup', remedy: 'Check the schedule and the output of fastpaca backup.' },
+  vectors: {
+    unit: 'message',
+    remedy:
+      'Check pgvector and FASTPACA_EMBEDDING_*. Recall finds messages by their words meanwhile.',
+  },
 };
 
 /** A node has a second to tell its jobs, which a busy one can miss. So it is asked again. */
@@ -67,7 +72,9 @@ export function summariesOf({ jobs }: Jobs): JobSummary[] {
     const errors = worst.flatMap(({ last_error: text, last_error_at: at }) =>
       text === null || at === null ? [] : [{ at, text }],
     );
-    const backlog = all.reduce((sum, job) => sum + job.backlog, 0);
+    const counts = all.map((job) => job.backlog);
+    // Of the vectors, every node reports the backlog of the whole cluster.
+    const backlog = name === 'vectors' ? Math.max(...counts) : counts.reduce((a, b) => a + b);
     return {
       name,
       state,
@@ -108,6 +115,20 @@ function problemOf({ name, state, nodes, lastError, backlog }: JobSummary): stri
   }
   const subject = `The ${name} job is ${state} on ${LIST.format(nodes)}`;
   return state === 'failing' ? `${subject}: ${cause}.` : `${subject}, by ${backlog}.`;
+}
+
+/** The state of recall by meaning. Empty without an embedding model, or if its job has a problem. */
+export function meaningLines(answer: Jobs): string[] {
+  const vectors = summariesOf(answer).find(({ name }) => name === 'vectors');
+  if (vectors?.state !== 'ok') return [];
+  const nodes = new Set(answer.jobs.flatMap(({ node }) => node ?? []));
+  const without = [...nodes].filter((node) => !vectors.nodes.includes(node));
+  const state =
+    without.length === 0
+      ? 'Recall by meaning is on.'
+      : `Recall by meaning is off on ${LIST.format(without)}: set FASTPACA_EMBEDDING_MODEL on all nodes.`;
+  if (vectors.backlog === '') return [state];
+  return [state, `Vectors are still missing for ${vectors.backlog}, which only words can find.`];
 }
 
 export function missingLines({ missing }: Jobs): string[] {

@@ -4,6 +4,24 @@ import type { Window } from '../../../sdk/src/client/types.ts';
 import { counted } from '../../../src/base/amounts.ts';
 import { hasPhrase } from '../../../src/messages/phrases.ts';
 
+/** Of a recall, or of a window's `recalled`. Both are absent without an embedding model. */
+export type MeaningFields = Pick<NonNullable<Window['recalled']>, 'meaning' | 'meaning_reason'>;
+
+/** Nodes only cache a turn's comparison of vectors, and a read does not tell whether it is new. */
+export const MAY_DIFFER =
+  'Recalled passages are not stored, so the model may have got others at the time.';
+
+export function meaningOf({ meaning, meaning_reason }: MeaningFields = {}): MeaningFields {
+  if (meaning === undefined) return {};
+  return meaning_reason === undefined ? { meaning } : { meaning, meaning_reason };
+}
+
+export function meaningSentences(fields: MeaningFields, subject = 'Recall'): string[] {
+  if (fields.meaning === undefined) return [];
+  if (fields.meaning) return [`${subject} goes by words and meaning.`];
+  return [`${subject} goes by words alone. ${fields.meaning_reason}`];
+}
+
 export function seqsText(seqs: readonly number[]): string {
   return seqs.map((seq) => `#${seq}`).join(', ');
 }
@@ -22,5 +40,9 @@ export function recallSentences({ recalled }: Pick<Window, 'recalled'>): string[
     seqs.length === 0
       ? 'Recall found no earlier message for the newest question.'
       : `${quotes} A long one may be quoted only in part.`;
-  return complete ? [found] : [found, 'Its search ended before it had read all earlier messages.'];
+  return [
+    found,
+    ...(complete ? [] : ['Its search ended before it had read all earlier messages.']),
+    ...meaningSentences(recalled),
+  ];
 }

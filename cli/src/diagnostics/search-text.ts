@@ -1,7 +1,8 @@
 /** The results of a search (search.ts) in the words of the command line and the console. */
 import { counted } from '../../../src/base/amounts.ts';
 import { matcherOf, type Match } from '../../../src/messages/phrases.ts';
-import type { Found } from './search.ts';
+import { meaningSentences } from './recalled.ts';
+import { hasMatch, type Found } from './search.ts';
 import { timeOf } from './why-text.ts';
 
 /** Matches that /v1/search/recent shows of a conversation. */
@@ -22,6 +23,7 @@ export function reachOf(found: Found, since?: string): string {
       isComplete
         ? `${all}${changed}.`
         : `The search is incomplete: it reached a bound in ${counted(contexts, 'conversation')}, and left out messages. Narrow it by a filter or a time range.`,
+      ...methodSentences(found),
       found.results.length > 0 && 'The best passages come first.',
       isCut && 'More passages match than one answer holds.',
     ],
@@ -37,6 +39,14 @@ export function reachOf(found: Found, since?: string): string {
     ],
   };
   return sentences[source].filter(Boolean).join(' ');
+}
+
+function methodSentences(found: Found): string[] {
+  const { isExact, meaning, results } = found;
+  if (isExact) return ['Only matches of this word are shown. Add a word to find by meaning too.'];
+  if (meaning && results.length > 0 && !results.some(hasMatch))
+    return ['No word matches, so these are the nearest in meaning, and may be unrelated.'];
+  return meaningSentences(found);
 }
 
 export function firstMatch(text: string, phrases: readonly string[]): Match | undefined {

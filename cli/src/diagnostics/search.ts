@@ -8,6 +8,8 @@ import { FastpacaError, hasCode } from '../../../sdk/src/client/errors.ts';
 import { metadataFilters } from '../../../sdk/src/client/pages.ts';
 import type { Access } from '../../../sdk/src/client/types.ts';
 import { coversContext, coversPattern, scopeWithin } from '../../../src/base/rights.ts';
+import { hasPhrase } from '../../../src/messages/phrases.ts';
+import { meaningOf, type MeaningFields } from './recalled.ts';
 
 type Answers = components['schemas']['Answers'];
 
@@ -42,7 +44,7 @@ export interface Hit {
   /** The archive gives no role, and the scan no score. */
   readonly role?: string;
   readonly score?: number;
-  /** Only recall names the words that match. A neighbour has none. */
+  /** Only recall names the words that match. A neighbour has none, nor a hit by meaning. */
   readonly matches?: readonly string[] | undefined;
 }
 
@@ -54,13 +56,15 @@ export interface Result {
   readonly messages: readonly Hit[];
 }
 
-export interface Found {
+export interface Found extends MeaningFields {
   readonly source: 'recall' | 'archive' | 'recent';
   readonly results: readonly Result[];
   readonly searched: Answers['searchRecent']['searched'];
   readonly isArchiveDown?: boolean;
   /** Recall has more passages than its largest answer holds. */
   readonly isCut?: boolean;
+  /** The question is one word that occurs, so hits by meaning are left out. */
+  readonly isExact?: boolean;
   /** These results and the next; null at the end. */
   readonly more: (() => Promise<Found>) | null;
 }
@@ -75,7 +79,7 @@ const NOTHING: Found = { source: 'recent', results: [], searched: UNSEARCHED, mo
 export async function findMessages(search: Search): Promise<Found> {
   if (!isForRecall(search)) return findLiterally(search);
   const ranked = await recall(search);
-  if (ranked.results.length > 0) return ranked;
+  if (ranked.results.some(hasMatch)) return ranked;
   // Recall knows neither parts of words nor the most common words.
   const literal = await findLiterally(search).catch((error: unknown) => {
     if (error instanceof FastpacaError) return ranked;
@@ -105,16 +109,26 @@ export function isForRecall({ access, q, context, prefix, metadata = {} }: Searc
   return Boolean(context || prefix) || values.length > 0 || !coversPattern(access, '*');
 }
 
-/** Recall has no cursor: more results take a larger budget. */
+export function hasMatch({ messages }: Result): boolean {
+  return messages.some(({ matches }) => matches?.length !== 0);
+}
+
+function isWordIn(results: readonly Result[], q: string): boolean {
+  const hits = results.filter(hasMatch).flatMap(({ messages }) => messages);
+  return !/\s/.test(q) && hits.some(({ snippet }) => hasPhrase(snippet, q));
+}
+
+/** Recall has no cursor: more results take a larger budget. `known`: results of the smaller one. */
 export async function recall(
   search: Search,
   wanted = Math.max(BUDGET_TOKENS_MIN, search.limit * MESSAGE_TOKENS),
+  known = 0,
 ): Promise<Found> {
   const { client, q, context, prefix, metadata, since, until, signal } = search;
   const budget = Math.min(wanted, BUDGET_TOKENS_MAX);
   const query = { context, prefix, metadata, since, until, signal, include: 'matches' } as const;
   const answer = await client.recall(q, { ...query, budget_tokens: budget });
-  const results = answer.passages.map(({ context: id, score, messages }) => ({
+  const passages = answer.passages.map(({ context: id, score, messages }) => ({
     context: id,
     fields: [],
     messages: messages.map(({ seq, text, inserted_at, role, matches }) => ({
@@ -126,14 +140,20 @@ export async function recall(
       matches,
     })),
   }));
+  const isExact = answer.meaning === true && isWordIn(passages, q.trim());
+  const results = isExact ? passages.filter(hasMatch) : passages;
+  // Hits by meaning fill any budget.
+  const hasAllMatches = isExact && results.length <= known;
   // An answer that passages did not fit into comes close to its budget.
-  const isFull = answer.used_tokens > budget * 0.75;
+  const isFull = answer.used_tokens > budget * 0.75 && !hasAllMatches;
   const isCut = isFull && budget === BUDGET_TOKENS_MAX;
-  const more = isFull && !isCut ? () => recall(search, 2 * budget) : null;
+  const more = isFull && !isCut ? () => recall(search, 2 * budget, results.length) : null;
   return {
     source: 'recall',
     results,
     searched: { ...UNSEARCHED, ...answer.searched },
+    ...meaningOf(answer),
+    isExact,
     isCut,
     more,
   };

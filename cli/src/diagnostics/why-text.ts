@@ -1,9 +1,10 @@
 /** A traced phrase (why.ts) in the words of the command line and the console. */
 import { counted, numberOf } from '../../../src/base/amounts.ts';
 import { summarySentences } from './compactions.ts';
+import { MAY_DIFFER, meaningSentences } from './recalled.ts';
 import type { Answer, Cause, Loss, Mention, Trace, Verdict } from './why.ts';
 
-export const LABELS: Readonly<Record<Verdict['state'], string>> = {
+const LABELS: Readonly<Record<Verdict['state'], string>> = {
   had: 'Had it',
   lost: 'Did not have it',
   unsaid: 'Not said yet',
@@ -75,6 +76,25 @@ export function reasonOf(verdict: Verdict): string {
   }
 }
 
+/** Of such an answer, only the result of today's recall is known. */
+function restsOnRecall({ meaning }: Answer): boolean {
+  return meaning !== undefined;
+}
+
+export function labelOf(answer: Answer): string {
+  const { state } = answer.verdict;
+  if (!restsOnRecall(answer)) return LABELS[state];
+  return state === 'had' ? 'Recall finds it' : 'Recall misses it';
+}
+
+/** The reason for an answer's verdict, and whether meaning took part. */
+export function explanationOf(answer: Answer): string {
+  const { verdict } = answer;
+  const isFound = restsOnRecall(answer) && verdict.state === 'had';
+  const reason = isFound ? `It is in ${holderOf(verdict)}.` : reasonOf(verdict);
+  return [reason, ...meaningSentences(answer)].join(' ');
+}
+
 /** False if nothing is known of what the model saw. */
 export function hasWindow({ state }: Verdict): boolean {
   return state !== 'imported' && state !== 'differed';
@@ -95,32 +115,44 @@ export function summaryOf(trace: Trace): string[] {
   const loss = verdict?.state === 'lost' ? verdict : null;
   return [
     ...countSentences(trace),
+    ...recallCountSentences(trace),
     ...unknownSentences(trace),
     ...(loss === null ? [] : lossSentences(trace, loss, lastLost)),
     ...presentSentences(trace, now, lastLost !== undefined),
     ...(loss === null ? [] : adviceSentences(trace, loss)),
     ...summarySentences(trace.summary),
+    ...meaningSentences(trace, 'For the newest question, recall'),
     ...limit,
   ];
 }
 
 type Lost = Extract<Verdict, { state: 'lost' }>;
 
-function countOf({ answers }: Trace, state: Verdict['state']): number {
+function countOf({ answers }: Pick<Trace, 'answers'>, state: Verdict['state']): number {
   return answers.filter(({ verdict }) => verdict.state === state).length;
 }
 
 function countSentences(trace: Trace): string[] {
   if (trace.answers.length === 0) return ['No answer of the model follows the phrase.'];
-  const known = trace.answers.filter(({ verdict }) => hasWindow(verdict)).length;
+  const answers = trace.answers.filter((one) => hasWindow(one.verdict) && !restsOnRecall(one));
+  const known = answers.length;
   if (known === 0) return [];
   const count = counted(known, 'answer');
   const shown = trace.now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
-  const total = countOf(trace, 'differed') > 0 ? `${shown} with a known window` : shown;
-  const lost = countOf(trace, 'lost');
+  const hasOthers = countOf(trace, 'differed') > 0 || trace.answers.some(restsOnRecall);
+  const total = hasOthers ? `${shown} with a known window` : shown;
+  const lost = countOf({ answers }, 'lost');
   if (lost > 0) return [`The model did not have it for ${lost} of ${total}.`];
   if (countOf(trace, 'uncertain') === known) return [];
-  return [`The model had it for ${countOf(trace, 'had')} of ${total}.`];
+  return [`The model had it for ${countOf({ answers }, 'had')} of ${total}.`];
+}
+
+function recallCountSentences(trace: Trace): string[] {
+  const answers = trace.answers.filter(restsOnRecall);
+  if (answers.length === 0) return [];
+  const count = counted(answers.length, 'answer');
+  const found = countOf({ answers }, 'had');
+  return [`For ${count} it depended on recall, which finds it for ${found}.`, MAY_DIFFER];
 }
 
 /** Of the answers whose windows are unknown. */
@@ -146,7 +178,8 @@ function unknownSentences(trace: Trace): string[] {
 function lossSentences({ cut }: Trace, loss: Lost, lastLost: Answer | undefined): string[] {
   const cause = cut === null ? [reasonOf(loss)] : [`${causeOf(loss)}.`, cutText(cut)];
   if (lastLost === undefined) return ['It has left the window since.', ...cause];
-  return [...cause, `The last answer without it, #${lastLost.seq}: “${lastLost.text}”`];
+  const which = restsOnRecall(lastLost) ? 'for which recall misses it' : 'without it';
+  return [...cause, `The last answer ${which}, #${lastLost.seq}: “${lastLost.text}”`];
 }
 
 function presentSentences({ mentions }: Trace, now: Verdict | null, wasLost: boolean): string[] {

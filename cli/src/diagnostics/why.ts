@@ -20,7 +20,7 @@ import {
 import { RequestReader, type HeldMessages } from './held-messages.ts';
 import { isImported } from './imported.ts';
 import { ANSWER_MESSAGES_MAX, markOf, type OwnRequest } from './own-requests.ts';
-import { isQuoted } from './recalled.ts';
+import { isQuoted, meaningOf, type MeaningFields } from './recalled.ts';
 
 type Explanation = components['schemas']['Explanation'];
 type Explained = Explanation['messages'][number];
@@ -82,7 +82,8 @@ export interface Mention extends Line {
   readonly ended: { readonly cause: 'edit' | 'removal'; readonly at_version: number } | null;
 }
 
-export interface Answer extends Line {
+/** With `meaning`, the verdict rests on a recall that may differ from the one that the model got. */
+export interface Answer extends Line, MeaningFields {
   /** Of the window before the answer. */
   readonly version: number;
   readonly verdict: Verdict;
@@ -99,7 +100,8 @@ interface Cut extends Pick<Compaction, 'before' | 'after'> {
   readonly token_budget: number | null;
 }
 
-export interface Trace {
+/** `meaning` is that of the newest window. */
+export interface Trace extends MeaningFields {
   readonly phrase: string;
   /** Oldest first, as are the answers. */
   readonly mentions: readonly Mention[];
@@ -165,7 +167,8 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
     } else if (isImported(answer.seq, info)) {
       answers.push({ ...answer, verdict: { state: 'imported' } });
     } else {
-      answers.push({ ...answer, verdict: await windows.verdict(answer.version, answer.seq) });
+      const verdict = await windows.verdict(answer.version, answer.seq);
+      answers.push({ ...answer, verdict, ...windows.meaningFor({ ...answer, verdict }) });
     }
   }
   let next: number | null = null;
@@ -177,7 +180,7 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   );
   const cut =
     loss === undefined ? null : await windows.cutOf(loss, log.byVersion.get(loss.at_version));
-  const summary = summaryState(await context.window({ attachments: 'links', signal }), info);
+  const newest = await context.window({ attachments: 'links', signal });
   return {
     phrase,
     mentions,
@@ -186,7 +189,8 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
     edits_from_seq: fromSeq,
     next_to_seq: next,
     cut,
-    summary,
+    summary: summaryState(newest, info),
+    ...meaningOf(newest.recalled),
   };
 }
 
@@ -274,8 +278,11 @@ class Windows {
   readonly #query: TraceQuery;
   readonly #mentions: readonly Mention[];
   readonly #holders = new Map<number, number | null | undefined>();
-  /** By version: the seqs that the window has recalled, and whether their passages have the phrase. */
-  readonly #recalls = new Map<number, { seqs: readonly number[]; hasPhrase: boolean }>();
+  /** By version: what the window has recalled, and whether the passages have the phrase. */
+  readonly #recalls = new Map<
+    number,
+    MeaningFields & { seqs: readonly number[]; hasPhrase: boolean }
+  >();
   readonly #info: ContextInfo;
   #compactions: Promise<readonly Compaction[]> | undefined;
 
@@ -310,6 +317,15 @@ class Windows {
       if (hasCode(error, 'invalid_request')) return { state: 'unavailable' };
       throw error;
     }
+  }
+
+  /** Empty if other passages would not change the verdict. */
+  meaningFor({ seq, version, verdict }: Answer): MeaningFields {
+    const isQuotable = ({ seq: saidIn, since, ended }: Mention): boolean =>
+      saidIn < seq && since <= version && (ended === null || version < ended.at_version);
+    const isFound = verdict.state === 'had' && verdict.is_recalled === true;
+    const isMissed = verdict.state === 'lost' && this.#mentions.some(isQuotable);
+    return isFound || isMissed ? meaningOf(this.#recalls.get(version)) : {};
   }
 
   async cutOf(
@@ -373,8 +389,11 @@ class Windows {
     if (!this.#holders.has(version)) {
       const { phrase } = this.#query;
       const window = await this.#window<Window>(version, { attachments: 'links' });
-      const { seqs = [] } = window.recalled ?? {};
-      this.#recalls.set(version, { seqs, hasPhrase: isQuoted(window, phrase) });
+      this.#recalls.set(version, {
+        seqs: [],
+        ...window.recalled,
+        hasPhrase: isQuoted(window, phrase),
+      });
       const messages = window.messages.filter((message) => recalledSeqs(message) === null);
       const holder = messages.reverse().find(({ parts }) => textWith(parts, phrase) !== undefined);
       this.#holders.set(version, holder && (holder.seq ?? null));
