@@ -76,9 +76,10 @@ END $$;
 CREATE TRIGGER list_unembedded AFTER INSERT ON messages
   FOR EACH ROW WHEN (${HAS_TABLES}) EXECUTE FUNCTION fastpaca_outdate_vectors();
 -- A vote changes only the metadata, and keeps the vectors. Where parts are NULL, only the body has the text.
+-- An edit counts even with equal parts: the vectors can be of a text in between, which only the store had.
 CREATE TRIGGER outdate_vectors AFTER UPDATE OF body, replaced_at_version ON messages
   FOR EACH ROW WHEN (${HAS_TABLES} AND (NEW.parts IS NULL
-    OR (NEW.role, NEW.parts, NEW.replaced_at_version) IS DISTINCT FROM (OLD.role, OLD.parts, OLD.replaced_at_version)))
+    OR (NEW.role, NEW.parts, NEW.edited_at, NEW.replaced_at_version) IS DISTINCT FROM (OLD.role, OLD.parts, OLD.edited_at, OLD.replaced_at_version)))
   EXECUTE FUNCTION fastpaca_outdate_vectors();
 
 CREATE OR REPLACE FUNCTION fastpaca_list_undeleted() RETURNS trigger LANGUAGE plpgsql AS $$

@@ -4,6 +4,8 @@ import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, test } from 'node:test';
+import { crc32 } from 'node:zlib';
+import pg from 'pg';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
 import { startModel } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
@@ -136,6 +138,28 @@ test('a vector that was being computed is not stored after a change', async () =
   release();
   await embedded('late');
   assert.deepEqual(await seqsWithVector('late'), [3]);
+});
+
+test('an edit that is undone before Postgres sees it leaves no vector', async (t) => {
+  const release = hold('Busy');
+  await say('busy', ['Busy.']);
+  await until('the call', () => model.timesGot('Busy.') > 0);
+  await say('undone', ['First.']);
+  await archived('undone');
+  const locker = new pg.Client(postgres.url);
+  await locker.connect();
+  t.after(() => locker.end());
+  await locker.query(`BEGIN; SELECT FROM contexts WHERE id = 'undone' FOR NO KEY UPDATE`);
+  await say('undone', ['Its flush waits.']);
+  await site.untilRows('SELECT FROM pg_locks WHERE NOT granted');
+  await send('/contexts/undone/messages/1', 'PUT', { message: user('Interim.') });
+  release();
+  await until('the call', () => model.timesGot('Interim.') > 0);
+  await send('/contexts/undone/messages/1', 'PUT', { message: user('First.') });
+  await locker.query('COMMIT');
+  await embedded('undone');
+  const hashes = `SELECT hash::float8 FROM message_vectors WHERE (context_id, seq) = ('undone', 1)`;
+  assert.deepEqual(await postgres.query(hashes), [{ hash: crc32('First.') }]);
 });
 
 test('a refused text holds up no other, and is found by its words', async () => {
