@@ -2,6 +2,7 @@
  * Several people write by all routes, on three nodes with Postgres, and then one is erased while
  * writes of hers are under way. erase-person/rules.ts says which words must go or stay, which
  * conversations the erasure names, and who pays. Readers follow each person's feed throughout.
+ * A slow model embeds all texts, and has one of hers until the erasure is complete.
  * TEST_SEED sets the first seed, and TEST_ROUNDS multiplies their number.
  */
 import assert from 'node:assert/strict';
@@ -9,6 +10,7 @@ import { describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { OPERATOR, SECRET } from '../access/setup.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { pgvectorBin } from '../support/model/embeddings.ts';
 import { until } from '../support/processes.ts';
 import { ROUNDS, SEED } from '../support/seed.ts';
 import { faultsInBills } from './erase-person/bills.ts';
@@ -24,6 +26,7 @@ import {
   tablesOf,
   type Traces,
 } from './erase-person/traces.ts';
+import { startSlowEmbeddings, Vectors } from './erase-person/vectors.ts';
 import * as writes from './erase-person/writes.ts';
 
 const SEEDS = 2 * ROUNDS;
@@ -35,7 +38,8 @@ const SETTLE_MS = 60_000;
 const RANDOM_STORIES = 6;
 
 const model = await startModel();
-const { cluster, postgres } = await startArchivedCluster(3, {
+const embeddings = await startSlowEmbeddings();
+const settings = {
   FASTPACA_API_KEY: OPERATOR,
   FASTPACA_JWT_SECRET: SECRET,
   FASTPACA_JWT_CONTEXTS: '*',
@@ -43,11 +47,14 @@ const { cluster, postgres } = await startArchivedCluster(3, {
   FASTPACA_CLUSTER_SECRET: 'a-secret-of-sufficient-length-for-a-cluster',
   FASTPACA_UPSTREAM_URL: model.url,
   FASTPACA_SUMMARY_MODEL: SUMMARY_MODEL,
+  FASTPACA_EMBEDDING_URL: embeddings.url,
+  FASTPACA_EMBEDDING_MODEL: 'text-embedding-3-small',
   FASTPACA_COLD_AFTER_MS: '1000',
   FASTPACA_TAIL_KEEP: '2',
   // A write that is repeated after a timeout could be applied twice.
   FASTPACA_REQUEST_TIMEOUT_MS: '20000',
-});
+};
+const { cluster, postgres } = await startArchivedCluster(3, settings, pgvectorBin());
 const urls = cluster.nodes.map(({ url }) => url);
 
 /** One conversation or more for each way to be hers. Returns the rooms, in which everybody writes. */
@@ -135,7 +142,8 @@ async function untilErased(site: Site, duringPoll?: () => Promise<unknown>): Pro
 }
 
 /** She and the others go on writing in a room while the erasure runs. Returns its warning. */
-async function erase(site: Site): Promise<string> {
+async function erase(site: Site, vectors: Vectors): Promise<string> {
+  const finishEmbedding = await vectors.holdCall();
   const room = await openRoom(site);
   const lateWrites = await beginLateWrites(site);
   const racing = [await retriedAppend(site, room), await retriedAppend(site, site.track(site.ada))];
@@ -144,6 +152,7 @@ async function erase(site: Site): Promise<string> {
     untilErased(site, () => Promise.all([racing.pop()?.(), site.readers[0]?.catchUp()])),
     writes.append({ site, person: site.people[2] ?? '' }, room),
   ]);
+  assert.deepEqual(await vectors.faults().finally(finishEmbedding), []);
   for (const finish of lateWrites) await finish();
   return warning;
 }
@@ -252,6 +261,7 @@ describe("an erasure takes all of a person's words, and only hers", { concurrenc
   for (let seed = SEED; seed < SEED + SEEDS; seed++) {
     test(`seed ${seed}`, async (t) => {
       const site = new Site(seed, urls, model.scripts);
+      const vectors = new Vectors(site, embeddings, postgres);
       t.after(() => t.passed || t.diagnostic(site.history.join('\n')));
       const rooms = await begin(site);
       await writeBy(site, writes.EVERY_ROUTE, rooms);
@@ -259,11 +269,11 @@ describe("an erasure takes all of a person's words, and only hers", { concurrenc
       await tellFixedStories(site);
       for (let i = 0; i < RANDOM_STORIES; i++) await tellRandomStory(site);
       const faults = await faultsInViews(site, 'hot');
-      await untilCold(site);
+      await Promise.all([untilCold(site), vectors.expire(), vectors.untilComplete()]);
       faults.push(...(await faultsInViews(site, 'cold')));
       await assertPrepared(site);
       await writes.tombstone({ site, person: NOBODY }, await openRoom(site));
-      const warning = await erase(site);
+      const warning = await erase(site, vectors);
 
       faults.push(...(await faultsAnywhere(site)), ...(await faultsInApp(site)));
       for (const conversation of site.conversations)
@@ -277,6 +287,8 @@ describe("an erasure takes all of a person's words, and only hers", { concurrenc
       for (const room of left) await writes.append({ site, person: site.people[1] ?? '' }, room);
       await assertNamedUntilPurged(site, warning);
       for (const reader of site.readers) assert.deepEqual(await reader.faults(), []);
+      await vectors.untilComplete();
+      assert.deepEqual(await vectors.faults(), []);
     });
   }
 });

@@ -2,9 +2,16 @@ import { after } from 'node:test';
 import { PostgresServer } from './postgres.ts';
 import { startCluster, until } from './processes.ts';
 
-/** A cluster that archives to its own Postgres, until the file ends. Call it at the top level. */
-export async function startArchivedCluster(count: number, env: Record<string, string>) {
-  const postgres = await PostgresServer.start();
+/**
+ * A cluster that archives to its own Postgres, until the file ends. Call it at the top level.
+ * `bin`: the programs of another Postgres.
+ */
+export async function startArchivedCluster(
+  count: number,
+  env: Record<string, string>,
+  bin?: string,
+) {
+  const postgres = await PostgresServer.start({ bin });
   const cluster = await startCluster(count, {
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
