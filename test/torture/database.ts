@@ -35,8 +35,9 @@ export class Database {
     this.#servers.add(primary).add(pooler);
   }
 
-  static async start(): Promise<Database> {
-    const primary = await PostgresServer.start();
+  /** `bin`: the programs of another Postgres than the machine's. */
+  static async start(bin?: string): Promise<Database> {
+    const primary = await PostgresServer.start({ bin });
     return new Database(primary, await PgBouncer.start(primary));
   }
 

@@ -6,6 +6,7 @@ import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
 import { call, type ClusterView, type NodeProcess } from '../support/processes.ts';
 import { deleteRows } from './deleted-rows.ts';
+import { breakEmbeddings } from './embeddings.ts';
 import { failOver } from './failover.ts';
 import { switchOverLate } from './late-address.ts';
 import { playPeak } from './peak.ts';
@@ -171,6 +172,7 @@ const INJECT = {
   failover: failOver,
   'late-address': switchOverLate,
   'deleted-rows': deleteRows,
+  embeddings: breakEmbeddings,
   drain,
 } satisfies Record<string, (plan: Plan) => Promise<void>>;
 

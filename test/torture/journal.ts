@@ -42,6 +42,8 @@ const CHECKS = [
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
   ...(['append of a peak is there once', 'refused append is absent'] as const),
+  ...(['recall by meaning', 'recall without the model'] as const),
+  ...(['kept vector', 'job vectors is done'] as const),
   ...(['job archive is ok', 'rollback in a log'] as const),
   ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
   ...(['kept text in Postgres', 'summary covers the rest', 'recalled passages'] as const),

@@ -16,6 +16,7 @@ import {
   readsOf,
 } from './checks.ts';
 import { checkDeletedRows } from './deleted-rows.ts';
+import { awaitVectors, checkVectors } from './embeddings.ts';
 import { faultsFor, injectFaults, type Fault } from './faults.ts';
 import { FeedReader } from './feed-reader.ts';
 import { changeEveryWay } from './feed-workload.ts';
@@ -53,6 +54,7 @@ async function read(node: NodeProcess, writer: Writer, dice: Dice): Promise<void
 
 async function checkFiles(site: Site): Promise<void> {
   await checkStorage(site);
+  await checkVectors(site);
   for (const node of site.nodes) {
     const log = await node.log();
     const [line] = DAMAGE.exec(log) ?? [];
@@ -124,7 +126,7 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   const end = performance.now() + minutes * 60_000;
   const isDue = (): boolean => {
     const open = journal.missing.filter(
-      (event) => !/^(replica|listing|job|deleted rows)/.test(event),
+      (event) => !/^(replica|listing|job|deleted rows|recall by meaning)/.test(event),
     );
     const isOpen = open.some((event) => awaits?.includes(event));
     const isWhole = !isOpen && faults.every((kind) => journal.faults.has(kind));
@@ -162,6 +164,7 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   for (const writer of everybody) await compareAtEnd(writer);
   await Promise.all(feeds.map((feed) => feed.compareWithListing()));
   await checkDeletedRows(site);
+  await awaitVectors(site, seed);
   await checkFiles(site);
   await awaitArchiveJobs(site);
   for (const { url } of nodes) await history.check(url);
@@ -171,7 +174,7 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
 
 export async function runRound(round: Round, signal: AbortSignal) {
   const [{ seed, minutes, faults }, began] = [round, performance.now()];
-  const site = await createSite(3 + (seed % 3), seed);
+  const site = await createSite(3 + (seed % 3), seed, faults.includes('embeddings'));
   const { journal, nodes, cluster } = site;
   signal.addEventListener('abort', () => journal.fail('the round was interrupted'));
   const running = run(site, { ...round, faults: faultsFor(nodes.length, faults) });

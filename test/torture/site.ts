@@ -4,9 +4,11 @@
  */
 import { Dice } from '../providers/simulation/dice.ts';
 import { buildFaultyDisk } from '../support/faulty-disk.ts';
+import { pgvectorBin } from '../support/model/embeddings.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
 import { ArchiveRelay, Network } from '../support/relays.ts';
 import { Database } from './database.ts';
+import { serveEmbeddings } from './embeddings.ts';
 import { Assistant } from './gateway/assistant.ts';
 import { Balancer } from './gateway/balancer.ts';
 import { Journal, PATIENCE_MS } from './journal.ts';
@@ -34,15 +36,17 @@ export async function viewOf({ url }: NodeProcess): Promise<Record<string, unkno
 }
 
 /** Starts Postgres and the upstream, but no node. */
-export async function createSite(count: number, seed: number) {
+export async function createSite(count: number, seed: number, hasMeaning: boolean) {
   const cluster = await ClusterProcesses.create(count, SETTINGS);
   const { nodes, dir } = cluster;
-  const [disk, database] = [await buildFaultyDisk(dir), await Database.start()];
+  const disk = await buildFaultyDisk(dir);
+  const database = await Database.start(hasMeaning ? pgvectorBin() : undefined);
   const [network, archive] = [new Network(), new ArchiveRelay()];
   const journal = new Journal(`${dir}/history.log`);
   const markers = new Markers();
   const assistant = new Assistant(journal, markers, new Dice(seed + 1));
   const upstream = await serveUpstream(journal, assistant, new Dice(seed));
+  const embeddings = hasMeaning ? await serveEmbeddings(new Dice(seed + 2)) : null;
   await network.connect(nodes);
   const host = await archive.connect(database.pooler.port);
   const DATABASE_URL = `postgres://postgres@${host}/postgres?sslmode=disable`;
@@ -54,7 +58,12 @@ export async function createSite(count: number, seed: number) {
     stopped.delete(node);
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
     const grace = { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
-    node.start({ ...model, ...grace, ...env }, main);
+    const meaning = embeddings && {
+      FASTPACA_EMBEDDING_URL: embeddings.url,
+      FASTPACA_EMBEDDING_MODEL: 'stand-in',
+    };
+    // The previous release refuses these settings.
+    node.start({ ...model, ...(main === undefined && meaning), ...grace, ...env }, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
     });
@@ -82,6 +91,7 @@ export async function createSite(count: number, seed: number) {
     await stop(nodes, 'SIGKILL');
     await network.cut([]);
     upstream.close();
+    embeddings?.close();
     await database.close();
     if (journal.violation === null) await cluster.stop();
   }
@@ -91,5 +101,5 @@ export async function createSite(count: number, seed: number) {
   const phase = { isCalm: true, isFailoverNear: false };
   const parts = { cluster, nodes, database, disk, network, archive, journal, phase };
   const gateway = { assistant, balancer: new Balancer(nodes) };
-  return { ...parts, ...gateway, markers, start, stop, recovered, query, close };
+  return { ...parts, ...gateway, embeddings, markers, start, stop, recovered, query, close };
 }
