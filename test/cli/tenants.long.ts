@@ -70,6 +70,7 @@ describe('search without Postgres', { concurrency: 2 }, () => {
     assert.deepEqual(await places(`Lisb ${ada}`), ['a-1#1']);
     assert.deepEqual(await places('flight --tenant trips -m plan='), ['b-1#1']);
     assert.match(await output('support', 'search "Be brief"'), /^chat /m);
+    assert.match(await output('support', 'search "Be brief" --context chat'), /^chat /m);
   });
 
   test('without a scope all words must occur, and a note says what was searched', async () => {
@@ -95,7 +96,6 @@ describe('search without Postgres', { concurrency: 2 }, () => {
     await assertRefused('acme', 'search --prefix a', /words.*--since/, 2);
     await assertRefused('acme', 'search acme --context none', /context_not_found/);
     await assertRefused('support', 'search acme --prefix x', /covers no conversation/);
-    await assertRefused('support', 'search "of acme" --context chat', /Leave out the quotes/);
   });
 
   test('notes an incomplete answer', async (t) => {
