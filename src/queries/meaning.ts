@@ -2,7 +2,7 @@
 
 /** Why a recall went by words alone, although the node has an embedding model. */
 const WITHOUT_MEANING = {
-  noQuestion: 'The question has no text.',
+  noQuestion: 'The question has no words.',
   ownUpstream: 'An application with its own upstream sends no text to the embedding model.',
   noVectors: 'No message in this scope has a vector yet.',
   model: 'The embedding model failed, or took over a second.',

@@ -45,7 +45,7 @@ export function nearnessBySpan(
 }
 
 /** Servers refuse an empty text. U+FFFC stands for a file. */
-export function isEmbeddable(text: string): boolean {
+function isEmbeddable(text: string): boolean {
   return /[^\s\ufffc]/.test(text);
 }
 

@@ -316,6 +316,12 @@ function plainOf(word: string): string {
   return word.normalize('NFD').replace(ACCENTS, '') || word;
 }
 
+/** False for a question that `Terms` refuses. */
+export function hasTerms(question: string): boolean {
+  const { words, runs } = split(question);
+  return words.length + runs.length > 0;
+}
+
 export function withoutWords(): ApiError {
   return new ApiError('invalid_request', 'q must have at least one letter or digit.', {
     path: 'q',

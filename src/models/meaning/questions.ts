@@ -3,7 +3,7 @@ import type { ArchiveVectors, NearVector, VectorScope } from '../../../archiver/
 import { within } from '../../base/pause.ts';
 import type { Apps } from '../../config/apps.ts';
 import { withoutMeaning, type Meaning } from '../../queries/index.ts';
-import { isEmbeddable } from '../../ranking/index.ts';
+import { hasTerms } from '../../ranking/index.ts';
 import type { AskedScope } from '../../search/index.ts';
 import type { Ledger } from '../ledger-record.ts';
 import type { Embedder } from './embedder.ts';
@@ -13,7 +13,7 @@ import { ledgerOf } from './ledgers.ts';
 export const QUESTION_MS = 1000;
 
 interface Options {
-  readonly embedder: Embedder;
+  readonly embedder: Pick<Embedder, 'model' | 'embed'>;
   readonly vectors: Pick<ArchiveVectors, 'isPrepared' | 'nearest'>;
   readonly apps: Pick<Apps, 'of'>;
 }
@@ -30,7 +30,7 @@ export class Questions {
     const { vectors, apps } = this.#options;
     const ledgers = scope.askers.map((asker) => ledgerOf(asker.id, asker, apps));
     const [first] = ledgers;
-    if (!isEmbeddable(question)) return withoutMeaning('noQuestion');
+    if (!hasTerms(question)) return withoutMeaning('noQuestion');
     if (ledgers.includes(null)) return withoutMeaning('ownUpstream');
     if (!first || scope.contexts.length === 0) return withoutMeaning('noVectors');
     if (!vectors.isPrepared) return withoutMeaning('archive');
