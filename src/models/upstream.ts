@@ -5,6 +5,7 @@ import type { ModelApi } from '../base/base-urls.ts';
 import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
 import {
+  EMBEDDING_SETTINGS,
   UPSTREAM_SETTINGS,
   type Endpoint,
   type SettingNames,
@@ -188,7 +189,8 @@ export class Upstream {
       throw error;
     }
     if (isObject(answer)) return withCharge(answer, opened.chargedUsd);
-    throw new UpstreamError(`the upstream answered without JSON: check ${this.names.url}`);
+    const fault = answer === null ? 'without JSON' : 'in another format';
+    throw new UpstreamError(`the upstream answered ${fault}: check ${urlCheckOf(this.names.url)}`);
   }
 
   /** Resolves with the headers of the answer. Throws the errors of undici. */
@@ -334,8 +336,12 @@ function adviceFor(status: number, { url, key }: SettingNames): string {
   if (status === 401 || status === 403) return `: check ${key}`;
   if (status < 400) return `: set ${url} to the address that it redirects to`;
   if (![400, 404, 422].includes(status)) return ` (${url})`;
-  const needsV1 = url === UPSTREAM_SETTINGS.openai.url;
-  return `: check the model, and ${needsV1 ? `that ${url} has its /v1` : url}`;
+  return `: check the model, and ${urlCheckOf(url)}`;
+}
+
+function urlCheckOf(setting: string): string {
+  const needsV1 = setting === UPSTREAM_SETTINGS.openai.url || setting === EMBEDDING_SETTINGS.url;
+  return needsV1 ? `that ${setting} has its /v1` : setting;
 }
 
 /** Retry-After has seconds or a date. */

@@ -97,6 +97,8 @@ export class Embedder {
     const response = await upstream.call('/embeddings', body, bounded).catch((error) => {
       this.dimensions = 0;
       void recordInLedger(this.#options, { ledger, meter, outcome: refused(error) });
+      // To an operator, the upstream is the server of the chats.
+      error.message = error.message.replace(/^the upstream/, 'the embedding server');
       throw error;
     });
     const outcome = completed(withInputTokens(response));
@@ -105,9 +107,8 @@ export class Embedder {
     this.dimensions = vectors?.[0]?.length ?? 0;
     if (vectors !== null) return vectors;
     const advice = `check that FASTPACA_EMBEDDING_MODEL is an embedding model of ${upstream.names.url}`;
-    throw new UpstreamError(`the upstream answered without a vector for each text: ${advice}`, {
-      status: 200,
-    });
+    const message = `the embedding server answered without a vector for each text: ${advice}`;
+    throw new UpstreamError(message, { status: 200 });
   }
 }
 

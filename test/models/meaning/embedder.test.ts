@@ -70,6 +70,16 @@ test('vectors are ordered by their index and scaled, and invalid ones are refuse
   }
 });
 
+test('an error names the embedding server, and the /v1 that its URL may lack', async (t) => {
+  const { server, embed } = await open(t);
+  const message = /^the embedding server answered .*FASTPACA_EMBEDDING_URL has its \/v1$/;
+  // Without /v1, Ollama answers 404, and llama.cpp with a list.
+  for (const reply of [{ status: 404 }, { status: 200, body: [{ embedding: [[1]] }] }]) {
+    server.reply = () => reply;
+    await assert.rejects(embed('one'), { message });
+  }
+});
+
 test('half an emoji is not sent', async (t) => {
   const { server, embed } = await open(t);
   await embed('cake \ud83c');
