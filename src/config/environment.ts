@@ -76,6 +76,10 @@ export function loadEnvironment(variables: Variables, sources: Sources): Environ
   if (variables['FASTPACA_APPS_FILE']) assignKeys(environment, remaining);
   if (!variables['FASTPACA_ARCHIVER_ENABLED'])
     reportUnusedDatabase(environment, settings, remaining);
+  if (variables['FASTPACA_EMBEDDING_URL'] && !variables['FASTPACA_EMBEDDING_MODEL'])
+    environment.warnings.push(
+      'FASTPACA_EMBEDDING_URL is ignored: set FASTPACA_EMBEDDING_MODEL to recall by meaning',
+    );
   return environment;
 }
 

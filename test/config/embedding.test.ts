@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { loadConfig } from '../../src/config/config.ts';
+import { loadEnvironment } from '../../src/config/environment.ts';
 
 const ON = {
   FASTPACA_HOST: '127.0.0.1',
@@ -29,4 +30,11 @@ test('an embedding model needs a server and the archive, and its key a guard', (
   assert.throws(() => serverOf(withoutArchive), /needs the archive/);
   const open = { ...OWN, FASTPACA_EMBEDDING_KEY: 'own', FASTPACA_HOST: '0.0.0.0' };
   assert.throws(() => serverOf(open), /could spend FASTPACA_EMBEDDING_KEY/);
+});
+
+test('a server without an embedding model gets a warning', () => {
+  const sources = { execArgv: [], dotenv: false };
+  const { warnings } = loadEnvironment({ ...OWN }, sources);
+  assert.match(warnings.join(), /_URL is ignored: set FASTPACA_EMBEDDING_MODEL/);
+  assert.deepEqual(loadEnvironment({ ...ON, ...OWN }, sources).warnings, []);
 });
