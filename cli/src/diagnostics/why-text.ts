@@ -114,8 +114,8 @@ export function summaryOf(trace: Trace): string[] {
   const verdict = lastLost?.verdict ?? now;
   const loss = verdict?.state === 'lost' ? verdict : null;
   return [
-    ...countSentences(trace),
     ...recallCountSentences(trace),
+    ...countSentences(trace),
     ...unknownSentences(trace),
     ...(loss === null ? [] : lossSentences(trace, loss, lastLost)),
     ...presentSentences(trace, now, lastLost !== undefined),

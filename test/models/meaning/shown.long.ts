@@ -65,6 +65,16 @@ test('why embeds the question of a turn once', async () => {
   assert.match((await cli('doctor')).out, /Recall by meaning is on\./);
 });
 
+test('why begins with the answers that depended on recall', async () => {
+  await site.say('mixed', [PUPPY], RECALLING);
+  const answer = () => client.context('mixed').append({ role: 'assistant', content: 'I see.' });
+  await answer();
+  await site.say('mixed', [...SMALL_TALK, '?']);
+  await answer();
+  const { out } = await cli('why', 'mixed', 'Rex');
+  assert.match(out, /^For 1 answer it depended on recall, which finds it for 0[^]*had it for 1/);
+});
+
 test('after a restart with a failing model, why does not claim what the model had', async () => {
   model.reply = () => ({ status: 401 });
   await node.restart('SIGTERM');
