@@ -83,7 +83,7 @@ function withoutContext({ without_context: sum }: Bill, opening: string): Html |
   return html`<p>
     ${opening} <strong>${costText(sum)}</strong> for ${counted(sum.calls, 'model call')} without a conversation,
     with ${numberOf(sum.input_tokens)} tokens sent and ${numberOf(sum.output_tokens)} of output.${' '}
-    <span class="quiet">These calls were only passed on, such as embeddings, or their conversations were erased. Of the charts and tables, only that of applications has them.</span>
+    <span class="quiet">These calls were only passed on or made for recall, or their conversations were erased. Of the charts and tables, only that of applications has them.</span>
   </p>`;
 }
 

@@ -73,7 +73,7 @@ test('every node and the command line have the calls without a context', async (
     );
   }
   const line =
-    'Without a conversation (passed on, purged, or in an outage): 21 more calls, 525 tokens, USD: 0.0021';
+    'Without a conversation (passed on, for recall, purged, or in an outage): 21 more calls, 525 tokens, USD: 0.0021';
   assert.ok((await output('costs')).includes(line));
   assert.doesNotMatch(await output('costs --csv'), /Without/);
   assert.doesNotMatch(await output('costs --prefix c'), /Without/);

@@ -141,7 +141,7 @@ function withoutContextLine({ without_context: sum }: Bill): string | null {
   if (sum === undefined || sum.calls === 0) return null;
   const tokens = counted(sum.input_tokens + sum.output_tokens, 'token');
   const usd = dollars(sum, sum.priced_usd < 1 ? 4 : 2);
-  return `Without a conversation (passed on, purged, or in an outage): ${counted(sum.calls, 'more call')}, ${tokens}, USD: ${usd}`;
+  return `Without a conversation (passed on, for recall, purged, or in an outage): ${counted(sum.calls, 'more call')}, ${tokens}, USD: ${usd}`;
 }
 
 function noteUnpriced({ total, without_context: rest, unpriced_models: models }: Bill): void {
