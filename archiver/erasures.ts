@@ -10,7 +10,7 @@ import { eraseImagesUpto, erasePurgedImages } from './images/queries.ts';
 import { requestRebuild } from './index-cleaner.ts';
 import { eraseCallsBefore } from './model-calls.ts';
 import { columnsOf } from './parameters.ts';
-import type { Queryable } from './postgres.ts';
+import { BY_INDEX, type Queryable } from './postgres.ts';
 
 /** Rows of one statement, so that each stays far below its time limit. */
 const DELETE_ROWS = 5000;
@@ -27,7 +27,7 @@ export const IS_PURGED = `SELECT FROM contexts WHERE id = $1 AND status = 'purge
 const FORGET = `DELETE FROM contexts WHERE id = $1 AND status = 'purged' AND incarnation <= $2`;
 /** Each step starts after the last one, so that none scans deleted rows. */
 const NEXT_DELETE = `SELECT max(seq)::float8 AS upto FROM (SELECT seq FROM messages WHERE context_id = $1 AND seq > $2 ORDER BY seq LIMIT ${DELETE_ROWS}) AS step`;
-const DELETE_MESSAGES = `DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3 AND EXISTS (${IS_PURGED})`;
+const DELETE_MESSAGES = `DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3 AND EXISTS (${IS_PURGED}) RETURNING ${BY_INDEX}`;
 
 const isNotRestoredAfter = (incarnation: string): string =>
   `NOT EXISTS (SELECT FROM contexts WHERE id = $1 AND incarnation > ${incarnation})`;
@@ -40,7 +40,8 @@ ORDER BY seq LIMIT ${ERASE_ROWS}`;
 const ERASE_MESSAGES = `
 UPDATE messages m SET role = '', id = NULL, author = NULL, parts = NULL, metadata = NULL, body = e.body, row_head = e.row_head
 FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head)
-WHERE m.context_id = $1 AND m.seq = e.seq AND ${isNotRestoredAfter('$5')}`;
+WHERE m.context_id = $1 AND m.seq = e.seq AND ${isNotRestoredAfter('$5')}
+RETURNING ${BY_INDEX}`;
 
 /** In their order. */
 export async function eraseAll(

@@ -12,7 +12,7 @@ export interface Queryable {
   query<Row extends QueryResultRow = QueryResultRow>(text: string, values?: unknown[]): Promise<QueryResult<Row>>;
 }
 
-/** For the checks of foreign keys. A connection keeps their plans, and one made for a small table would scan it for each row. */
+/** For triggers and the checks of foreign keys. A connection keeps their plans, and one made for a small table would scan it for each row. */
 export const BY_INDEX = `set_config('enable_seqscan', 'off', true)`;
 
 /** SQLSTATE, or '' for errors that did not come from the server. */

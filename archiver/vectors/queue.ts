@@ -1,6 +1,6 @@
 /** The messages that wait for their vectors. No transaction is open while a model works. */
 import { BY_INDEX, type Queryable } from '../postgres.ts';
-import { provedClient, type PostgresWriters } from '../proved-client.ts';
+import type { PostgresWriters } from '../proved-client.ts';
 import { isCurrent } from './schema.ts';
 
 /** Messages that one statement lists. */
@@ -24,6 +24,9 @@ export interface EmbeddedMessage extends WaitingMessage {
   /** `hash`: of the piece's text. */
   readonly vectors: readonly { readonly hash: number; readonly vector: readonly number[] }[];
 }
+
+/** Flushes and erasures lock rows in other orders. This ends a deadlock before Postgres picks one of them. */
+const GIVE_WAY = `SET LOCAL lock_timeout = '200ms'`;
 
 const STATE = `SELECT model AS name, dimensions, context_id IS NULL AS "isListed" FROM fastpaca_embedding`;
 const COUNT = 'SELECT count(*)::float8 AS count FROM fastpaca_unembedded';
@@ -85,12 +88,10 @@ const POSTPONE = `UPDATE fastpaca_unembedded q SET priority = '-infinity' FROM $
 export class VectorQueue {
   readonly #reads: Queryable;
   readonly #writers: PostgresWriters;
-  readonly #proved: Queryable;
 
   constructor(reads: Queryable, writers: PostgresWriters) {
     this.#reads = reads;
     this.#writers = writers;
-    this.#proved = provedClient(writers);
   }
 
   /** The model for which messages are listed. `isListed`: all of them are. */
@@ -103,21 +104,22 @@ export class VectorQueue {
   }
 
   async beginListing({ name, dimensions }: VectorModel): Promise<void> {
-    await this.#proved.query(BEGIN_LISTING, [name, dimensions]);
+    await this.#transact((client) => client.query(BEGIN_LISTING, [name, dimensions]));
   }
 
   async listMore(): Promise<void> {
-    await this.#proved.query(LIST_MORE);
+    await this.#transact((client) => client.query(LIST_MORE));
   }
 
   /** The newest first. */
   async next({ name, dimensions }: VectorModel, limit: number): Promise<WaitingMessage[]> {
-    return (await this.#proved.query<WaitingMessage>(NEXT, [name, dimensions, limit])).rows;
+    const values = [name, dimensions, limit];
+    return (await this.#transact((client) => client.query<WaitingMessage>(NEXT, values))).rows;
   }
 
   /** Takes the messages off the queue, and stores their vectors. It ignores those that have changed since `next`. */
   finish({ name, dimensions }: VectorModel, messages: readonly EmbeddedMessage[]): Promise<void> {
-    return this.#writers.transact([], async (client) => {
+    return this.#transact(async (client) => {
       const values = [...ticketsOf(messages), name, dimensions];
       const { rows } = await client.query<{ ticket: string }>(REDEEM, values);
       const valid = new Set(rows.map(({ ticket }) => ticket));
@@ -132,7 +134,14 @@ export class VectorQueue {
 
   /** Lets all other messages go first. */
   async postpone(messages: readonly WaitingMessage[]): Promise<void> {
-    await this.#proved.query(POSTPONE, ticketsOf(messages));
+    await this.#transact((client) => client.query(POSTPONE, ticketsOf(messages)));
+  }
+
+  #transact<T>(work: (client: Queryable) => Promise<T>): Promise<T> {
+    return this.#writers.transact([], async (client) => {
+      await client.query(GIVE_WAY);
+      return work(client);
+    });
   }
 }
 

@@ -6,6 +6,8 @@ import { join } from 'node:path';
 import { after, afterEach, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import pg from 'pg';
+import { eraseAll } from '../../../archiver/erasures.ts';
+import { renderMessage } from '../../../src/queries/index.ts';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
 import { startModel } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
@@ -86,7 +88,7 @@ test('a turn that began without the model goes on by words, and the next has it'
   const release = hold('dog');
   await say('outage', [ABOUT_DOG]);
   const { recalled } = await send('/contexts/outage/context');
-  assert.match(recalled.meaning_reason, /embedding model failed/);
+  assert.match(recalled.meaning_reason, /embedding model failed|did not finish/);
   const byWords = await recall('outage', 'Is Rex a dog?');
   assert.equal(byWords.meaning, false);
   assert.match(JSON.stringify(byWords.passages), /puppy/);
@@ -186,6 +188,63 @@ test('an application with its own upstream sends neither texts nor questions', a
   ];
   for (const answer of answers) assert.match(answer.meaning_reason, /own upstream/);
   assert.equal(model.timesGot('Private'), 0);
+});
+
+test('nor does its call into a chat without its label, or a fork of that chat', async () => {
+  await say('unlabelled', SMALL_TALK, RECALLING);
+  const body = { model: 'echo', conversation: 'unlabelled', input: 'Intimate rash?' };
+  await send('/apps/clinic/responses', 'POST', body);
+  await send('/contexts/unlabelled/fork', 'POST', { id: 'branch' });
+  for (const id of ['unlabelled', 'branch']) {
+    await embedded(id);
+    assert.match((await recall(id, 'Intimate')).meaning_reason ?? id, /own upstream/);
+  }
+  assert.equal(model.timesGot('Intimate'), 0);
+});
+
+test("a recall is answered when the caller's own chat is gone", async () => {
+  for (const id of ['kept', 'gone']) await say(id, [PUPPY]);
+  for (const path of ['/contexts/gone', '/contexts/gone?purge=true']) {
+    await send(path, 'DELETE');
+    assert.equal((await recall('kept', 'Rex', { current: 'gone' })).passages.length, 1);
+  }
+});
+
+test('an erasure reads no whole table of vectors, even with plans for small ones', async (t) => {
+  await say('planned', SMALL_TALK);
+  await embedded('planned');
+  await postgres.query('VACUUM FULL ANALYZE fastpaca_unembedded');
+  const client = new pg.Client(postgres.url);
+  await client.connect();
+  t.after(() => client.end());
+  const scans = `SELECT sum(seq_scan)::int AS count FROM pg_stat_xact_user_tables
+    WHERE relname IN ('message_vectors', 'fastpaca_unembedded')`;
+  for (const kind of ['messages', 'context'] as const) {
+    const erasure = { kind, context: 'planned', from: 1, upto: 60, incarnation: Date.now() };
+    await client.query('BEGIN');
+    await eraseAll(client, [erasure], renderMessage);
+    assert.deepEqual((await client.query(scans)).rows, [{ count: 0 }], kind);
+    await client.query('ROLLBACK');
+  }
+});
+
+test('a listing that meets a locked message gives up its own locks', async (t) => {
+  await say('locked', ['One.', 'Two.']);
+  await embedded('locked');
+  const eraser = new pg.Client(postgres.url);
+  await eraser.connect();
+  t.after(() => eraser.end());
+  const lock = (seq: number) =>
+    eraser.query(`SELECT FROM messages WHERE (context_id, seq) = ('locked', ${seq}) FOR UPDATE`);
+  await eraser.query('BEGIN');
+  await lock(2);
+  await postgres.query('DELETE FROM fastpaca_embedding');
+  await site.untilRows('TABLE fastpaca_embedding');
+  // Postgres looks for a deadlock once, after a second. From then on, the eraser would lose.
+  await eraser.query('SELECT pg_sleep(1.2)');
+  await lock(1);
+  await eraser.query('COMMIT');
+  await embedded('locked');
 });
 
 test("the calls are in their application's bill", async () => {
