@@ -3,7 +3,7 @@
  * and counts the backlog. Only one embeds, so no text is paid for twice, and nodes with different
  * models do not replace each other's vectors.
  */
-import { publicText, StaleProof } from '../../../archiver/index.ts';
+import { isBlocked, publicText, StaleProof } from '../../../archiver/index.ts';
 import type { ArchiveVectors, VectorModel, WaitingMessage } from '../../../archiver/index.ts';
 import { backoffMs } from '../../base/backoff.ts';
 import { inTurns } from '../../base/in-turns.ts';
@@ -40,6 +40,8 @@ export class VectorJob {
   /** Archived messages that wait for their vectors. Null while that is not known. */
   backlog: number | null = null;
   readonly #options: VectorJobOptions;
+  /** Writes of vectors that are paid for. No text is embedded until the failed ones have succeeded. */
+  readonly #unstored = new Set<() => Promise<void>>();
   #countAt = 0;
 
   constructor(options: VectorJobOptions) {
@@ -66,6 +68,8 @@ export class VectorJob {
 
   #report(error: unknown): void {
     if (this.job.isClosed || error instanceof StaleProof) return;
+    // The queue has given way to a flush or an erasure.
+    if (isBlocked(error) && this.#options.vectors.isPrepared) return;
     const reason = publicText(error);
     this.job.failed(reason);
     const fields = { type: 'embedding_failed', reason };
@@ -76,8 +80,7 @@ export class VectorJob {
   async #round(): Promise<boolean> {
     const { vectors, embedder, leads } = this.#options;
     const { queue } = vectors;
-    await vectors.prepare();
-    if (!vectors.isPrepared) return false;
+    if (!(await this.#prepare())) return false;
     const isWorker = leads(WORKING_GROUP) && vectors.mayWrite;
     const state = await queue.state();
     const isOfModel = state?.name === embedder.model;
@@ -89,21 +92,41 @@ export class VectorJob {
     if (isWorker && !isCurrent) await queue.beginListing(model);
     if (isWorker && !isListed) await queue.listMore();
     await this.#count(isOfModel && state.isListed);
-    if (embedder.dimensions === 0) {
-      await embedder.check(this.job.signal);
-      return true;
+    if (embedder.dimensions === 0) await embedder.check(this.job.signal);
+    if (embedder.dimensions !== dimensions) return true;
+    if (!isWorker || this.backlog === 0) {
+      this.#unstored.clear();
+      return false;
     }
-    if (!isWorker || this.backlog === 0) return false;
+    for (const write of this.#unstored) await this.#store(write);
     const waiting = await queue.next(model, ROUND_MESSAGES);
     await this.#embedAll(waiting, model);
     return !isListed || waiting.length === ROUND_MESSAGES;
+  }
+
+  async #prepare(): Promise<boolean> {
+    const { vectors } = this.#options;
+    try {
+      await vectors.prepare();
+      return vectors.isPrepared;
+    } finally {
+      if (!vectors.isPrepared) this.backlog = null;
+    }
+  }
+
+  async #store(write: () => Promise<void>): Promise<void> {
+    this.#unstored.add(write);
+    await write();
+    this.#unstored.delete(write);
+    this.job.succeeded();
   }
 
   async #count(isListed: boolean): Promise<void> {
     if (performance.now() < this.#countAt) return;
     const count = await this.#options.vectors.queue.count();
     // So the other nodes see the progress of the one that embeds.
-    if (count < this.job.backlog || count === 0) this.job.succeeded();
+    const hasAdvanced = count < this.job.backlog || count === 0;
+    if (hasAdvanced && this.#options.embedder.dimensions > 0) this.job.succeeded();
     this.job.setBacklog(count);
     this.backlog = count > 0 || isListed ? count : null;
     this.#countAt = performance.now() + count * RECOUNT_MS_PER_MESSAGE;
@@ -158,12 +181,11 @@ export class VectorJob {
         return vector ? { hash, vector } : [];
       }),
     }));
-    await vectors.queue.finish(model, embedded);
-    this.job.succeeded();
     for (const { context, seq, ...message } of embedded) {
       if (message.vectors.length === message.pieces.length) continue;
       const fields = { type: 'embedding_refused', context_id: context, seq };
       logger.warn(fields, 'the embedding model refuses a text, which recall finds by its words');
     }
+    await this.#store(() => vectors.queue.finish(model, embedded));
   }
 }
