@@ -13,6 +13,7 @@ import type {
   ReadAnswer,
   TimeRange,
 } from '../../queries/index.ts';
+import { withoutMeaning } from '../../queries/index.ts';
 import { decodeSettings, decodeSlice } from '../../reads/index.ts';
 import { freshnessAfter, scanOf, SPAN_MAX } from '../scan.ts';
 import type { LogInfo, Scanner } from '../scan.ts';
@@ -148,12 +149,17 @@ export class Recall {
     const { range, consistency: freshness, client } = call;
     const { scanner } = this.#options;
     let { members, isAll } = await this.#members(call);
+    // A chat that cannot be read may be of an application whose questions must not be sent.
+    const current = meaningIn ? await this.#current(caller, call).catch(() => null) : [];
+    const askers = current && [...members, ...current];
     const stopAt = performance.now() + scanner.timeoutMs * SCAN_SHARE;
-    const askers = meaningIn ? [...members, ...(await this.#current(caller, call))] : [];
     // A context that last changed before the range has no message in it.
     members = members.filter((one) => Date.parse(one.updated_at) >= (range.since ?? 0));
     members.sort((a, b) => Date.parse(b.updated_at) - Date.parse(a.updated_at));
-    const comparing = meaningIn?.({ askers, contexts: members.map(({ id }) => id), range });
+    const comparing =
+      askers === null
+        ? withoutMeaning('unfinished')
+        : meaningIn?.({ askers, contexts: members.map(({ id }) => id), range });
     const skipLost = (error: unknown): null => {
       if (!isLoss(error) || call.scope.context !== null) throw error;
       isAll = false;
