@@ -25,19 +25,22 @@ export class StoreWait {
     return this.isBounded && isStoreFailure(error);
   }
 
-  /** Null if the call goes on without the result. The work is not ended. */
-  async wait<T>(work: Promise<T>): Promise<T | null> {
+  /**
+   * Null if the call goes on without the result. The work is not ended. `modelMs`: the time for
+   * which it may wait for a model, which is no failure of the store.
+   */
+  async wait<T>(work: Promise<T>, modelMs = 0): Promise<T | null> {
     if (!this.isBounded) return work;
     const startedAt = performance.now();
     const totalMs = this.#parts.mayRefuseWrites() ? TROUBLED_WAIT_MS : WAIT_MS;
     this.#parts.later(work.catch(() => undefined));
     try {
-      return await within(totalMs - this.#waitedMs, work, null);
+      return await within(totalMs - this.#waitedMs + modelMs, work, null);
     } catch (error) {
       if (this.tolerates(error)) return null;
       throw error;
     } finally {
-      this.#waitedMs += performance.now() - startedAt;
+      this.#waitedMs += Math.max(0, performance.now() - startedAt - modelMs);
     }
   }
 }

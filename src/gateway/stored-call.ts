@@ -12,6 +12,7 @@ import { reasonOf } from '../base/job.ts';
 import { within } from '../base/pause.ts';
 import { plainId, type Usage } from '../contexts/index.ts';
 import {
+  COMPARISON_MS,
   persist,
   type CallMeter,
   type CallOutcome,
@@ -145,7 +146,8 @@ export class StoredCall {
 
   async #preparePrompt(turn: AttemptedTurn): Promise<void> {
     try {
-      await this.#storeWait.wait(turn.attempts.prepare());
+      const modelMs = this.#running.parts.windows === undefined ? 0 : COMPARISON_MS;
+      await this.#storeWait.wait(turn.attempts.prepare(), modelMs);
       turn.attempts.omissions.apply();
       this.#abort.signal.throwIfAborted();
     } catch (error) {

@@ -25,6 +25,7 @@ export {
 } from './call-meter.ts';
 export { recordInLedger } from './ledger-record.ts';
 export { loadMeaning, type RecallByMeaning } from './meaning/open.ts';
+export { COMPARISON_MS } from './meaning/turn-windows.ts';
 export { OpenCall, withoutAnswer, type CallParts } from './open-call.ts';
 export type { ContentRefusal, Medium } from './content-refusal.ts';
 export { persist } from './persist.ts';

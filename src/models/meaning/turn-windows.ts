@@ -21,7 +21,8 @@ import { QUESTION_MS, type Questions } from './questions.ts';
 const TURNS_MAX = 4096;
 /** Comparisons for one read. If new questions have overtaken them all, it goes by words. */
 const COMPARISONS_MAX = 2;
-const PEER_MS = QUESTION_MS + 250;
+/** The longest wait for one comparison, which another node may make. */
+export const COMPARISON_MS = QUESTION_MS + 250;
 
 interface Turn extends Pick<RecallNeed, 'turn' | 'seq' | 'shown' | 'shortQuestion'> {
   readonly context: AppLabels & { readonly id: string };
@@ -85,7 +86,7 @@ export class TurnWindows implements Reads {
     if (node === self) return this.#compare(turn);
     const askedAt = performance.now();
     try {
-      const { near, fields } = await this.#requests.send(node, turn, PEER_MS);
+      const { near, fields } = await this.#requests.send(node, turn, COMPARISON_MS);
       return { near, fields };
     } catch {
       // A node without an embedding model refuses at once, as during a rolling restart.
