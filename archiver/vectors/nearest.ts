@@ -8,7 +8,8 @@ import type { Queryable } from '../postgres.ts';
 
 /** The newest vectors of a scope that are compared. Older pieces are found by their words. */
 const COMPARED_MAX = 20_000;
-const NEAREST_MAX = 256;
+/** Between these, a piece must be nearer than the average. In a small scope, that says little. */
+const NEAREST = { min: 8, max: 256 };
 
 export interface VectorScope {
   /** The newest first. */
@@ -50,10 +51,12 @@ WITH scope AS NOT MATERIALIZED (
   FROM scope ORDER BY hash, inserted_at DESC, context_id, seq DESC
 ), standardised AS (
   SELECT context_id AS context, seq::float8 AS seq, hash::float8 AS hash,
-    coalesce((avg(distance) OVER () - distance) / nullif(stddev_pop(distance) OVER (), 0), 0) AS nearness
+    coalesce((avg(distance) OVER () - distance) / nullif(stddev_pop(distance) OVER (), 0), 0) AS nearness,
+    row_number() OVER (ORDER BY distance, hash) AS place
   FROM compared
 )
-SELECT * FROM standardised WHERE nearness >= 0 ORDER BY nearness DESC, hash LIMIT ${NEAREST_MAX}`;
+SELECT context, seq, hash, greatest(nearness, 0) AS nearness FROM standardised
+WHERE nearness >= 0 OR place <= ${NEAREST.min} ORDER BY place LIMIT ${NEAREST.max}`;
 
 /** The nearest first; none only if the scope has no vector. `extension`: the schema of pgvector. */
 export async function nearestVectors(

@@ -69,6 +69,18 @@ test('finds a message that shares no word with the question, only in its scope',
   assert.equal(model.timesGot('Bello'), 1);
 });
 
+test('a small scope also gives the pieces that are less near than its average', async () => {
+  await say('few-1', [PUPPY]);
+  await say('few-2', ['A puppy on a flight, Fido.']);
+  for (const id of ['few-1', 'few-2']) await embedded(id);
+  let answer = { meaning: false, passages: [] };
+  await until(
+    'the meaning',
+    async () => (answer = await send('/recall?prefix=few-&q=dog')).meaning,
+  );
+  assert.match(JSON.stringify(answer.passages), /Rex.*Fido/);
+});
+
 test('the steps of a turn get the same passages from all nodes, for one call', async () => {
   await say('turn', [PUPPY, ...SMALL_TALK], RECALLING);
   await embedded('turn');
