@@ -4,13 +4,14 @@
 const WITHOUT_MEANING = {
   noQuestion: 'The question has no words.',
   ownUpstream: 'An application with its own upstream sends no text to the embedding model.',
+  foreignCaller: 'The credential may not read the context that `current` names.',
   noVectors: 'No message in this scope has a vector yet.',
   model: 'The embedding model failed, or took over a second.',
   archive: 'Postgres failed, took over a second, or lacks pgvector.',
   unfinished: 'The search did not finish.',
 } as const;
 
-/** A piece of a message that is nearer to the question than the scope's average. */
+/** A piece of a message that is among the nearest to the question. */
 export interface NearPiece {
   readonly seq: number;
   /** Of the text that was embedded. The piece counts only while the message has that text. */

@@ -2,10 +2,10 @@
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Grant } from '../../access/index.ts';
 import { checkContextId } from '../../base/context-id.ts';
-import { coversPattern } from '../../base/rights.ts';
+import { coversContext, coversPattern } from '../../base/rights.ts';
 import { storedId } from '../../contexts/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import type { Consistency, ReadAnswer } from '../../queries/index.ts';
+import { withoutMeaning, type Consistency, type ReadAnswer } from '../../queries/index.ts';
 import type { AskedScope, Scope } from '../../search/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
@@ -107,6 +107,13 @@ export function recallCalls({ recall, answers, meaning }: ApiRouteDeps) {
     budgetTokens: query.budget_tokens,
     consistency: query.consistency,
   });
+  function meaningFor(grant: Grant, { q, current }: RecallQuery) {
+    if (!meaning || q === null) return undefined;
+    // Its application may have its own upstream, which the caller must not learn.
+    const isForeign = current !== null && !coversContext(grant, current);
+    return async (scope: AskedScope) =>
+      isForeign ? withoutMeaning('foreignCaller') : meaning.questions.meaningOf(q, scope);
+  }
   return {
     recall(
       request: FastifyRequest,
@@ -122,12 +129,13 @@ export function recallCalls({ recall, answers, meaning }: ApiRouteDeps) {
       }
       const current = query.current && storedId(request.grant.tenant, query.current);
       const caller = (current ?? query.exclude) === null ? null : { current };
-      const question = query.q;
-      const meaningIn =
-        meaning && question !== null
-          ? (scope: AskedScope) => meaning.questions.meaningOf(question, scope)
-          : undefined;
-      const asked = { question, withMatches: query.include === 'matches', caller, meaningIn };
+      const meaningIn = meaningFor(request.grant, query);
+      const asked = {
+        question: query.q,
+        withMatches: query.include === 'matches',
+        caller,
+        meaningIn,
+      };
       return answers.hold(request, reply, (client) => recall.recall(asked, common, client));
     },
     read(

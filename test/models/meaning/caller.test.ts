@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { recallCalls } from '../../../src/http/routes/recall-routes.ts';
 import { ApiError } from '../../../src/base/errors.ts';
 import { Recall } from '../../../src/search/index.ts';
 
@@ -25,4 +26,19 @@ test("a recall goes by words if the caller's own chat cannot be read", async () 
     () => '',
   );
   assert.equal(JSON.parse(body.toString()).meaning, false);
+});
+
+test('a question is not embedded for a caller that names a chat beyond its credential', async () => {
+  const meaning = { questions: { meaningOf: async () => ({ fields: 'embedded' }) } };
+  const recall = { recall: (asked: { meaningIn: () => unknown }) => asked.meaningIn() };
+  const answers = { hold: (_request: unknown, _reply: unknown, make: () => unknown) => make() };
+  const calls = recallCalls({ meaning, recall, answers } as never);
+  const request = { grant: { tenant: '', contexts: ['ada/*'] } };
+  const unset = { day: null, since: null, until: null, context: null, prefix: null };
+  const ask = async (current: string) => {
+    const query = { ...unset, 'metadata.KEY': new Map(), q: 'dog', current };
+    return JSON.stringify(await calls.recall(request as never, {} as never, query as never));
+  };
+  assert.match(await ask('ada/1'), /embedded/);
+  assert.match(await ask('bob/1'), /may not read/);
 });

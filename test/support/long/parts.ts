@@ -91,6 +91,8 @@ const PARTS: Readonly<Record<string, Part>> = {
       'jobs/erase-person',
       'jobs/erasure-files',
       'jobs/retention',
+      'models/meaning/operator',
+      'models/meaning/shown',
       'models/upstream/network',
       'providers/simulation',
       'replication/stall',
