@@ -47,6 +47,7 @@ export interface WindowFields {
   readonly summarised?: true;
   /** `text`: of its recalled passages. */
   readonly recalled?: { readonly text?: string };
+  readonly segments: readonly { readonly type: 'summary' | 'live' }[];
   readonly used_tokens: number;
   readonly truncated?: boolean;
   readonly token_budget: number;

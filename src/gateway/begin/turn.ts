@@ -21,7 +21,7 @@ import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { settingsFor } from '../plan/settings.ts';
 import { pausedTurnOf, type PausedTurn } from '../prompts/paused-turns.ts';
-import { summaryUseOf, withReason } from '../prompts/summary-use.ts';
+import { hasSummaryPolicy, summaryUseOf, withReason } from '../prompts/summary-use.ts';
 
 /** The history of a request whose program keeps it, and sends it with each call. */
 export type OwnHistory = NonNullable<PlannedTurn['own']> &
@@ -47,6 +47,7 @@ export interface OpenTurn
   readonly isWindowWhole: boolean;
   /** The request has all messages of the conversation. */
   readonly hasHistory: boolean;
+  readonly hasSummaryPolicy: boolean;
   /** The request may go on as it came if the window is whole. */
   readonly isRequestWhole: boolean;
   readonly receipt: Pick<
@@ -133,6 +134,7 @@ export async function beginTurn(
     isBudgetSet: settings.isBudgetSet,
     isWindowWhole: begun.isWindowWhole && begun.usedTokens <= settings.budget,
     hasHistory,
+    hasSummaryPolicy: hasSummaryPolicy(planned, settings),
     isRequestWhole,
     receipt: {
       request: body.digest,

@@ -38,12 +38,16 @@ export async function summaryUseOf(
   planned: PlannedTurn,
   settings: CallSettings,
 ): Promise<SummaryUse> {
-  const { own, info, messages } = planned;
-  const policy = (settings.create ?? settings.change)?.policy ?? info?.policy;
-  if (own === undefined || policy?.strategy !== 'summary') return {};
+  const { own, messages } = planned;
+  if (own === undefined || !hasSummaryPolicy(planned, settings)) return {};
   if (!own.isExact && !(await keepsExchanges(planned))) return { unsummarised: 'changed' };
   const settled = digestOf(lastTurnOf(messages).before);
   return { settled, unsummarised: obstacleOf(call, planned, settings) };
+}
+
+export function hasSummaryPolicy({ info }: PlannedTurn, settings: CallSettings): boolean {
+  const policy = (settings.create ?? settings.change)?.policy ?? info?.policy;
+  return policy?.strategy === 'summary';
 }
 
 /** The plan's messages, with the reason on the last one. */

@@ -1,14 +1,17 @@
 /** The prompt when the store keeps the history: the context's window, or the request if it is equal. */
+import { nullIfRefused, nullIfUnreadable } from '../../base/errors.ts';
 import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import type { Window } from '../protocols/protocol.ts';
+import { storedSummary } from './cut-by-window.ts';
 import { acceptLoss, losesTask } from './lost-task.ts';
 import { Prompt } from './prompt.ts';
 
 export class WindowPrompt extends Prompt {
   /** The window's fields. Null while the model gets the request. */
   #fields: Window['fields'] | null = null;
+  #isCrowded = false;
 
   async prepare(): Promise<void> {
     const { isRequestWhole, isWindowWhole, budget, isBudgetSet } = this.turn;
@@ -19,6 +22,7 @@ export class WindowPrompt extends Prompt {
     const window = smaller === null ? stored : await this.#read(smaller);
     if (this.#losesTask(window) && !acceptLoss(this.call.body, isBudgetSet)) this.#keepRequest();
     else this.#use(window, smaller === null ? null : stored.messages.length);
+    this.#isCrowded = await this.#omitsSummary();
   }
 
   async shorten(share: number): Promise<boolean> {
@@ -27,6 +31,20 @@ export class WindowPrompt extends Prompt {
     if (this.#losesTask(window) && !this.call.body.mayLackTask) return false;
     this.#use(window, this.record.differs?.sent ?? this.call.body.messages.length);
     return this.tokens < before;
+  }
+
+  override facts() {
+    return { ...super.facts(), ...(this.#isCrowded && { unsummarised: 'crowded' as const }) };
+  }
+
+  /** Whether the context has a summary, for which the chosen window has no room. */
+  async #omitsSummary(): Promise<boolean> {
+    const { conversation, hasSummaryPolicy } = this.turn;
+    if (!hasSummaryPolicy || this.#fields === null) return false;
+    const { truncated, segments, version } = this.#fields;
+    if (!truncated || segments[0]?.type === 'summary') return false;
+    const summary = storedSummary(conversation, this.call.protocol, version);
+    return Boolean(await summary.catch(nullIfUnreadable).catch(nullIfRefused));
   }
 
   /** The window for `budget`, or for the context's own budget if that is null. */

@@ -138,6 +138,28 @@ test('summaries go on once the questions leave room for them', async () => {
   assert.ok(paid > 0);
 });
 
+test("summaries wait while the window at a context's URL has no room for them", async (t) => {
+  t.after(() => (gist = 'The gist.'));
+  gist += ' oak'.repeat(200);
+  const id = 'narrow';
+  const headers = { 'fastpaca-budget': '1500', 'fastpaca-policy': 'summary' };
+  const askThrice = async (words: number) => {
+    writer.seen.length = 0;
+    for (let n = 0; n < 3; n++) {
+      model.next.push((seen) => say(seen, 'word '.repeat(150), { tokens: undefined }));
+      const request = { model: 'gpt-4o', messages: longQuestion(words)(`Step ${n}?`) };
+      await call(`${url}/v1/contexts/${id}/v1/chat/completions`, 'POST', request, headers);
+      await summarise(id);
+    }
+    return { isPaid: writer.seen.length > 0, isSent: model.seen.at(-1)?.text.includes(gist) };
+  };
+  await askThrice(600);
+  assert.deepEqual(await askThrice(601), { isPaid: false, isSent: false });
+  const trace = await tracePhrase(createClient({ baseUrl: url }), { id, phrase: 'Step 1?' });
+  assert.match(summaryOf(trace).join(' '), /no room/);
+  assert.deepEqual(await askThrice(20), { isPaid: true, isSent: true });
+});
+
 const UNSUMMARISED: Record<string, [Program, RegExp]> = {
   dropped: [{ change: (history) => history.toSpliced(2, 2) }, /dropped or changed/],
   retrieving: [{ ask: wrapped, change: (history) => history.toSpliced(-4, 2) }, /dropped/],
