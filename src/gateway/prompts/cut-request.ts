@@ -125,7 +125,7 @@ export function userMessages(messages: Messages) {
   });
 }
 
-function estimate(value: unknown): number {
+export function estimate(value: unknown): number {
   return Buffer.byteLength(JSON.stringify(value)) / CHARS_PER_TOKEN;
 }
 

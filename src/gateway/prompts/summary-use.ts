@@ -20,9 +20,12 @@ import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemKeysOf } from '../plan/history.ts';
 import { promptOf, type WritePlan } from '../plan/log-changes.ts';
 import type { CallSettings } from '../plan/settings.ts';
-import { hasResults, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
+import { estimate, hasResults, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
 
-/** Passages fill the window long before the request. Summaries begin at this share of the budget. */
+/**
+ * Passages fill the window long before the request. Summaries begin when the history takes this
+ * share of the room that the newest question leaves.
+ */
 const DUE_SHARE = 0.75;
 /** Messages that a stored turn may have beyond the request's, such as passages and reasoning. */
 const SLACK = 16;
@@ -72,8 +75,9 @@ function obstacleOf(
   const isNew = destination.kind === 'sought' && info === null && previous === undefined;
   if (isNew && messages.some(isAnswer)) return 'new';
   if (own?.isExact === true || previous?.tooLongAt !== undefined) return undefined;
-  const isShort = body.messageBytes / CHARS_PER_TOKEN < DUE_SHARE * budget;
-  return isShort ? 'short' : undefined;
+  const asked = estimate(lastTurnOf(messages).question.map(({ parts }) => parts));
+  const history = body.messageBytes / CHARS_PER_TOKEN - asked;
+  return history < DUE_SHARE * (budget - asked) ? 'short' : undefined;
 }
 
 async function keepsExchanges({ own, previous, messages, log }: PlannedTurn): Promise<boolean> {

@@ -166,6 +166,7 @@ const UNSUMMARISED: Record<string, [Program, RegExp]> = {
   shortened: [{ ask: wrapped, change: (history) => history.with(2, user('Step 2?')) }, /changed/],
   reworded: [{ change: (history) => history.with(-2, user('Another question')) }, /changed/],
   small: [{ ask: wrapped, words: 0 }, /within the budget/],
+  mostlyPassages: [{ ask: longQuestion(750), words: 0 }, /within the budget/],
   crowded: [{ ask: longQuestion(1500) }, /no room/],
   gemma: [{ modelName: 'gemma-3' }, /chat template/],
 };
