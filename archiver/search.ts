@@ -161,15 +161,15 @@ WITH taken AS (
     CROSS JOIN fastpaca_texts(m.parts) AS content
 ), emptied AS (
   -- An edit can leave a message without text.
-  DELETE FROM message_words w USING texts t WHERE t.content IS NULL AND w.context_id = t.context_id AND w.seq = t.seq
+  DELETE FROM message_words w USING texts t WHERE t.content IS NULL AND w.context_id = t.context_id AND w.seq = t.seq RETURNING 1
 ), indexed AS (
   INSERT INTO message_words (context_id, seq, words)
   SELECT context_id, seq, to_tsvector('simple', fastpaca_spaced(content)) FROM texts WHERE content IS NOT NULL
   ON CONFLICT (context_id, seq) DO UPDATE SET words = excluded.words
 )
 SELECT count(*)::int AS ranges, EXISTS (SELECT FROM fastpaca_unchecked_words) AS "hasUnchecked",
-  -- The statement still sees the ranges that it has deleted.
-  count(*) = (SELECT count(*) FROM (SELECT FROM fastpaca_unindexed ORDER BY id LIMIT ${STEP_RANGES + 1}) AS listed) AS "isLast"
+  -- The statement still sees the ranges that it has deleted. A trigger lists emptied messages once more.
+  NOT EXISTS (TABLE emptied) AND count(*) = (SELECT count(*) FROM (SELECT FROM fastpaca_unindexed ORDER BY id LIMIT ${STEP_RANGES + 1}) AS listed) AS "isLast"
 FROM taken`;
 
 /** Messages that one step checks. New ones wait for it, and erasures wait for the step that indexes them again. */
