@@ -15,7 +15,7 @@ const ADDED: readonly string[] = [
   'cache_control',
   'prompt_cache_breakpoint',
 ];
-/** Fields of known blocks that are checked and written anew. */
+/** Fields of known blocks that are validated and rewritten. */
 const WRITTEN = /^(?:(?:image|audio|file)_url|file_id|file_data|filename)$/;
 
 /** Chat Completions has the content in a member named like the type, and the Agents SDK in others. */
