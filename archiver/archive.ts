@@ -9,7 +9,7 @@ import { FlushLoop } from './flush-loop.ts';
 import { ImageStore } from './images/store.ts';
 import { IndexCleaner } from './index-cleaner.ts';
 import type { ArchiveOptions } from './options.ts';
-import { openPools, type Pools } from './pool.ts';
+import { openPools, type Pools } from './connections/pool.ts';
 import { Keeper } from './positions/keeper.ts';
 import { reportOf, type NodeReport } from './positions/node-report.ts';
 import { StaleProof, type ArchiveCluster } from './positions/ports.ts';

@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import type pg from 'pg';
 import type { GroupPosition } from '../src/contexts/records/index.ts';
 import type { ContextSlice } from './backlog.ts';
-import { Connector } from './connection.ts';
+import { Connector } from './connections/connection.ts';
 import { writeRestoredPages, type RestoredPage } from './images/copies.ts';
 import { hasArchive, prepareArchive } from './migrations.ts';
 import type { ArchiveOptions } from './options.ts';

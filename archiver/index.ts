@@ -20,7 +20,7 @@ export { decodeManifest, decodePage, digestOf } from './images/image.ts';
 export type { RestoredPage, StoredPage } from './images/copies.ts';
 export type { NewImage } from './images/writer.ts';
 export type { LossKeeper } from './repair/loss-keeper.ts';
-export { parseDatabase, postgresVariables } from './database-url.ts';
+export { parseDatabase, postgresVariables } from './connections/database-url.ts';
 export { ArchiveSetupError, errorText, isBlocked, publicText } from './postgres.ts';
 export { storable } from './facts/storable.ts';
 export { archivedIds } from './repair/surplus.ts';

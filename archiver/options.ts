@@ -1,6 +1,6 @@
 /** Settings of the archive, and the node's backlog, metrics and log that it uses. */
 import type { Backlog } from './backlog.ts';
-import type { DatabaseConfig } from './database-url.ts';
+import type { DatabaseConfig } from './connections/database-url.ts';
 
 type Gauges<Name extends string> = Record<Name, { set(value: number): void }>;
 type Counters<Name extends string> = Record<Name, { inc(count: number): void }>;

@@ -7,7 +7,7 @@ import { readPages, type StoredPage } from './images/copies.ts';
 import type { ImageName } from './images/image.ts';
 import { findImageMarks, isImageErased, readImage, type ImageMark, type ImagePart, type PageRange } from './images/queries.ts';
 import type { ArchiveOptions } from './options.ts';
-import type { Pool } from './pool.ts';
+import type { Pool } from './connections/pool.ts';
 import { ArchiveSetupError, Breaker, errorText, isStatementError } from './postgres.ts';
 
 /** Calls waiting for a connection; more fail at once. */

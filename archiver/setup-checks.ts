@@ -1,9 +1,9 @@
 /** Checks for settings of the connection that do less than an operator expects. */
 import type { Client } from 'pg';
-import { parseDatabase, type DatabaseConfig } from './database-url.ts';
+import { parseDatabase, type DatabaseConfig } from './connections/database-url.ts';
 import type { ArchiveOptions } from './options.ts';
 import { ArchiveSetupError, errorText } from './postgres.ts';
-import { PostgresTls } from './tls.ts';
+import { PostgresTls } from './connections/tls.ts';
 
 interface Warning {
   readonly type: 'archive_tls_unverified' | 'archive_setting_ignored' | 'archive_unusable';

@@ -101,7 +101,7 @@ embedding:
   existingSecret: ""
   existingSecretKey: embedding-key
 
-# Settings of applications, as in FASTPACA_APPS_FILE: docs/apps.md. Such as {support: {ttl_seconds: 2592000}}.
+# Settings of applications, as in FASTPACA_APPS_FILE: docs/gateway/apps.md. Such as {support: {ttl_seconds: 2592000}}.
 # The first entry restarts the members; later changes do not. The variable of a key_env comes from configSecrets.
 apps: {}
 

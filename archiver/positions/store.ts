@@ -5,7 +5,7 @@ import type { ArchiveErasure } from '../../src/contexts/records/index.ts';
 import { eraseAll, type RenderMessage } from '../erasures.ts';
 import { hasArchive, prepareArchive } from '../migrations.ts';
 import type { ArchiveOptions } from '../options.ts';
-import type { Pools } from '../pool.ts';
+import type { Pools } from '../connections/pool.ts';
 import { isStatementError, isUndefinedName, type Queryable } from '../postgres.ts';
 import { checkDurability, checkSearchPath } from '../setup-checks.ts';
 import {

@@ -1,5 +1,5 @@
 /** The vectors of archived messages. It runs no statement unless a node has an embedding model. */
-import type { Pool } from '../pool.ts';
+import type { Pool } from '../connections/pool.ts';
 import type { Watch } from '../positions/watch.ts';
 import { ArchiveSetupError, errorText, isStatementError, type Queryable } from '../postgres.ts';
 import type { PostgresWriters } from '../proved-client.ts';

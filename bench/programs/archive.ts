@@ -3,10 +3,10 @@
  * `npm run bench -- archive [--messages 100000]`.
  */
 import assert from 'node:assert/strict';
-import { digest, linesOf, marksOf } from '../../test/support/archive-watch.ts';
+import { digest, linesOf, marksOf } from '../../test/support/archive/archive-watch.ts';
 import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
 import { RetryingClient } from '../../test/support/retrying.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { flag, whole } from '../flags.ts';
 import { timed } from '../load/latencies.ts';
 import { residentMegabytes } from '../measure/resident.ts';

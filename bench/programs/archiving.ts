@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { groupOf } from '../../src/base/context-id.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { call, until } from '../../test/support/processes.ts';
 import {
   archiveAt,

@@ -4,9 +4,9 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Page } from 'playwright-core';
-import * as replays from '../../test/service/bill-replay.ts';
+import * as replays from '../../test/service/bill/bill-replay.ts';
 import { launchChromium } from '../../test/support/chromium.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../../test/support/processes.ts';
 import { flag, whole } from '../flags.ts';
 import { startProgram } from '../program.ts';

@@ -8,7 +8,7 @@ import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { inTurns } from '../../src/base/in-turns.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { call, ClusterProcesses, noise, until } from '../../test/support/processes.ts';
 import { execute } from '../../test/support/programs.ts';
 import { RetryingClient } from '../../test/support/retrying.ts';

@@ -7,10 +7,10 @@ import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { PgBouncer } from '../../test/support/pgbouncer.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PgBouncer } from '../../test/support/postgres/pgbouncer.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { call, until } from '../../test/support/processes.ts';
-import { Standby } from '../../test/support/standby.ts';
+import { Standby } from '../../test/support/postgres/standby.ts';
 import {
   archiveAt,
   copyNodes,

@@ -6,7 +6,7 @@ import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { readGroup, Space } from '../../src/storage/disk-format.ts';
 import { say, serveModel } from '../../test/support/model/index.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../../test/support/processes.ts';
 import { flag, someOf, whole } from '../flags.ts';
 import { proseWriter } from '../load/prose.ts';

@@ -5,7 +5,7 @@ import { prepareArchive } from '../../archiver/migrations.ts';
 import { stopSampling } from '../../archiver/statistics.ts';
 import { QUESTIONS } from '../../test/archiver/questions.ts';
 import { archiveShop, MESSAGES_EACH } from '../../test/archiver/shop.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { atLeast, flag, listOf, optional } from '../flags.ts';
 import { startProgram } from '../program.ts';
 import { median } from '../report/summary.ts';

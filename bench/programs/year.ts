@@ -9,7 +9,7 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inTurns } from '../../src/base/in-turns.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { until } from '../../test/support/processes.ts';
 import { turns } from '../applications/fastpaca.ts';
 import { atLeast, checkout, flag, listOf, optional, WARMUP, whole } from '../flags.ts';

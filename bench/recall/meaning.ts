@@ -1,6 +1,6 @@
 /** An archive for recall by meaning, and the time that vectors add to a recall in a large one. */
 import { pgvectorBin, startEmbeddings } from '../../test/support/model/embeddings.ts';
-import { PostgresServer } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
 import { archiveAt } from '../archive/backlog.ts';
 import { Latencies, timed } from '../load/latencies.ts';

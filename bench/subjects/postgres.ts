@@ -4,7 +4,7 @@
 import { execFileSync } from 'node:child_process';
 import { chmodSync, chownSync, cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { machinePostgres } from '../../test/support/machine-postgres.ts';
+import { machinePostgres } from '../../test/support/postgres/machine-postgres.ts';
 import { freePorts, listens, Processes } from './processes.ts';
 import type { RunningSubject, Servers } from './types.ts';
 

@@ -1,4 +1,4 @@
-/** The fields of an audit line that describe a call. docs/audit.md explains them. */
+/** The fields of an audit line that describe a call. docs/access/audit.md explains them. */
 export interface AuditLine {
   readonly who: string | null;
   readonly via: string;

@@ -1,5 +1,5 @@
 /**
- * Reader of the folder that cli/src/backup.ts writes. A group has a file with its snapshot, and
+ * Reader of the folder that cli/src/backup/backup.ts writes. A group has a file with its snapshot, and
  * another with trimmed messages and the images of cold contexts, if there are any.
  */
 import { createHash } from 'node:crypto';

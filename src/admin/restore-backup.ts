@@ -1,5 +1,5 @@
 /**
- * `--restore` of a backup: builds a data directory from the folder that cli/src/backup.ts has written. The whole backup is
+ * `--restore` of a backup: builds a data directory from the folder that cli/src/backup/backup.ts has written. The whole backup is
  * verified first. The store is built beside its place, as that of a former member, and then restored like one (restore.ts), so
  * a crash leaves the data directory without a store.
  */

@@ -1,4 +1,4 @@
-/** The calls that get an audit line, the fields of a line, and the bounds of docs/audit.md. */
+/** The calls that get an audit line, the fields of a line, and the bounds of docs/access/audit.md. */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { test, type TestContext } from 'node:test';

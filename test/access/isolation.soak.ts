@@ -1,7 +1,7 @@
 /** 100,000 generated requests for the data of other tenants. TEST_SEED gives others. */
 import { test } from 'node:test';
 import { SEED } from '../support/seed.ts';
-import { openDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 import { INTRUDERS, probeIsolation, VICTIMS } from './isolation.ts';
 import { GuardedCluster } from './setup.ts';
 

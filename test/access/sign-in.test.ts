@@ -1,4 +1,4 @@
-/** Settings that turn the claims of a JWT into rights, and the providers of docs/sign-in.md. */
+/** Settings that turn the claims of a JWT into rights, and the providers of docs/access/sign-in.md. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test, type TestContext } from 'node:test';
@@ -23,7 +23,7 @@ async function open(t: TestContext, settings: Settings) {
   return async (claims: object, typ = 'JWT') => access(await jwt(claims, { alg: 'HS256', typ }));
 }
 
-const page = readFileSync(new URL('../../docs/sign-in.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/access/sign-in.md', import.meta.url), 'utf8');
 const ROWS = [...page.matchAll(/^\| ([\w ]+), [^|]+ \| `https[^|]+ \|(.*)\|$/gm)].map(
   ([, provider = '', cells = '']) => {
     const [AUDIENCE = '', CONTEXTS = '', TENANT = ''] = cells.replace(/[` ]/g, '').split('|');

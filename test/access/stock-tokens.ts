@@ -1,6 +1,6 @@
 /**
  * Claims of tokens as providers issue them by default, after each one's reference of claims. Names
- * in capitals are the placeholders of the table in docs/sign-in.md.
+ * in capitals are the placeholders of the table in docs/access/sign-in.md.
  */
 interface Stock {
   readonly person: Readonly<Record<string, unknown>>;

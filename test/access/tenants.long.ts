@@ -5,7 +5,7 @@ import { after, test } from 'node:test';
 import { call, until } from '../support/processes.ts';
 import { refusal, StreamClient, streamUrl } from '../support/stream-client.ts';
 import { SEED } from '../support/seed.ts';
-import { openDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 import { fill } from './calls.ts';
 import { INTRUDERS, probeIsolation, VICTIMS } from './isolation.ts';
 import { bearer, GuardedCluster, keyOf, OPERATOR, said, type Ask } from './setup.ts';

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { cp, mkdir, readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { backup } from '../../cli/src/backup.ts';
+import { backup } from '../../cli/src/backup/backup.ts';
 import { restoreCommand } from '../../src/admin/index.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';

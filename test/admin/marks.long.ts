@@ -7,7 +7,7 @@ import { groupOf } from '../../src/base/context-id.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { outputOf } from '../cli/setup.ts';
 import { storedTexts } from '../gateway/calls/setup.ts';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { startModel } from '../support/model/index.ts';
 import { call, startCluster, until, type NodeProcess } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';

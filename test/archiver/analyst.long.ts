@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { after, test } from 'node:test';
 import pg from 'pg';
 import { prepareArchive } from '../../archiver/migrations.ts';
-import { PostgresServer, queryOnce } from '../support/postgres.ts';
+import { PostgresServer, queryOnce } from '../support/postgres/postgres.ts';
 import { ANALYTICS_PAGE, QUESTIONS } from './questions.ts';
 import { archiveShop } from './shop.ts';
 

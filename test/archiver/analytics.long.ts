@@ -10,7 +10,7 @@ import { writeBatch } from '../../archiver/writer.ts';
 import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { COMMAND_FORMAT, encodeMessageRow, PartRole, RoleKind, type PartInfo } from '../../src/contexts/index.ts';
 import { CallTracker } from '../../src/contexts/records/tool-calls.ts';
-import { MemoryBacklog } from '../support/memory-archive.ts';
+import { MemoryBacklog } from '../support/archive/memory-archive.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
 import { openTables, sliceOf } from './tables.ts';
 import { seededRandom } from '../raft/sim/clock.ts';

@@ -10,7 +10,7 @@ import { groupOf } from '../../src/base/context-id.ts';
 import { encodeCommand, NO_POSITION, type ArchiveAck, type Reply } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
-import { memoryCluster, meshNode } from '../support/memory-positions.ts';
+import { memoryCluster, meshNode } from '../support/archive/memory-positions.ts';
 import { Mesh } from '../support/mesh.ts';
 
 const ALL = { fromSeq: 1, afterVersion: 0, countMax: 10_000, bytesMax: 64 * 1024 * 1024 };

@@ -7,7 +7,7 @@ import type { ReadVerb } from '../../src/queries/index.ts';
 import { read } from '../../src/reads/replica-reads.ts';
 import { Search } from '../../src/search/index.ts';
 import * as fixture from '../support/contexts-fixture.ts';
-import { KeptLog } from '../support/memory-archive.ts';
+import { KeptLog } from '../support/archive/memory-archive.ts';
 
 const NOW = 1_700_000_000_000;
 const ORIGIN = { editedAt: null, createdAt: NOW, incarnation: 0 };

@@ -7,9 +7,9 @@ import { Backlog, ArchiveReads, openArchive, type Archive } from '../../archiver
 import { groupOf } from '../../src/base/context-id.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { CountingMetrics, KeptLog } from '../support/memory-archive.ts';
-import { memoryCluster, meshNode } from '../support/memory-positions.ts';
-import { openDatabase, type TestDatabase } from '../support/postgres.ts';
+import { CountingMetrics, KeptLog } from '../support/archive/memory-archive.ts';
+import { memoryCluster, meshNode } from '../support/archive/memory-positions.ts';
+import { openDatabase, type TestDatabase } from '../support/postgres/postgres.ts';
 import { Mesh, until, type MeshNode } from '../support/mesh.ts';
 
 const GROUPS = 8;

@@ -8,9 +8,9 @@ import { Breaker } from '../../archiver/postgres.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { archiveErasure, storedId } from '../../src/contexts/index.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
-import { CountingMetrics, KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
-import { memoryCluster, memoryNode } from '../support/memory-positions.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { CountingMetrics, KeptLog, MemoryBacklog } from '../support/archive/memory-archive.ts';
+import { memoryCluster, memoryNode } from '../support/archive/memory-positions.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { until as untilOrLog } from '../support/processes.ts';
 
 let source: MemoryBacklog;

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { Queryable } from '../../archiver/postgres.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
-import { KeptLog } from '../support/memory-archive.ts';
+import { KeptLog } from '../support/archive/memory-archive.ts';
 
 test('a flush during the last step of the indexing is indexed too', async () => {
   let unindexed = 0;

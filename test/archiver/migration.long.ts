@@ -9,11 +9,11 @@ import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import type { Queryable } from '../../archiver/postgres.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { CALL_FORMAT } from '../../src/contexts/index.ts';
-import { openAccess } from '../support/archive-access.ts';
+import { openAccess } from '../support/archive/archive-access.ts';
 import { until } from '../support/processes.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
-import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
-import { type TestDatabase } from '../support/postgres.ts';
+import { KeptLog, MemoryBacklog } from '../support/archive/memory-archive.ts';
+import { type TestDatabase } from '../support/postgres/postgres.ts';
 import { SPELLINGS } from '../support/spellings.ts';
 import { openTables, sliceOf } from './tables.ts';
 

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { join, relative } from 'node:path';
 import { test } from 'node:test';
-import { backup } from '../../cli/src/backup.ts';
+import { backup } from '../../cli/src/backup/backup.ts';
 import { BackupFolder } from '../../src/admin/backup-folder.ts';
 import { restoreCommand } from '../../src/admin/index.ts';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
-import { queryOnce } from '../support/postgres.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
+import { queryOnce } from '../support/postgres/postgres.ts';
 import { call, until, type NodeProcess } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import { checkOutRelease, PREVIOUS_RELEASE } from '../support/released.ts';

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { user } from '../gateway/calls/setup.ts';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { json, startModel } from '../support/model/index.ts';
-import { queryOnce } from '../support/postgres.ts';
+import { queryOnce } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 
 const model = await startModel();

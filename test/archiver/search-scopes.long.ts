@@ -6,8 +6,8 @@ import { prepareArchive } from '../../archiver/migrations.ts';
 import { SCANNED_MAX } from '../../archiver/search.ts';
 import type { Patterns } from '../../src/queries/index.ts';
 import { until } from '../support/processes.ts';
-import { openAccess } from '../support/archive-access.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { openAccess } from '../support/archive/archive-access.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 
 /** With the characters that LIKE treats specially. */
 const PREFIX = 'a_%\\/';

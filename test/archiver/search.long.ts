@@ -5,9 +5,9 @@ import type { ArchiveSearch, SearchHit, SearchQuery } from '../../archiver/searc
 import { writeBatch } from '../../archiver/writer.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { Search } from '../../src/search/search.ts';
-import { openAccess } from '../support/archive-access.ts';
+import { openAccess } from '../support/archive/archive-access.ts';
 import { until } from '../support/processes.ts';
-import { MemoryBacklog } from '../support/memory-archive.ts';
+import { MemoryBacklog } from '../support/archive/memory-archive.ts';
 import { SPELLINGS } from '../support/spellings.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
 import { openTables, sliceOf } from './tables.ts';

@@ -2,8 +2,8 @@
 import { after } from 'node:test';
 import pg from 'pg';
 import { prepareArchive } from '../../archiver/migrations.ts';
-import type { MemoryBacklog } from '../support/memory-archive.ts';
-import { openDatabase } from '../support/postgres.ts';
+import type { MemoryBacklog } from '../support/archive/memory-archive.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 
 export async function openTables(clusterId = 'c', prepare = prepareArchive) {
   const database = await openDatabase();

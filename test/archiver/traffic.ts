@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { delta, json, say, serveModel } from '../support/model/index.ts';
-import type { TestDatabase } from '../support/postgres.ts';
+import type { TestDatabase } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 
 interface Message {

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { after, test, type TestContext } from 'node:test';
 import pg from 'pg';
-import { openPools } from '../../archiver/pool.ts';
+import { openPools } from '../../archiver/connections/pool.ts';
 import { StaleProof, type GroupMove, type Proof } from '../../archiver/positions/ports.ts';
 import { PostgresStore } from '../../archiver/positions/store.ts';
 import { renderMessage } from '../../src/queries/index.ts';
-import { KeptLog } from '../support/memory-archive.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { KeptLog } from '../support/archive/memory-archive.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { until } from '../support/processes.ts';
 
 const server = await PostgresServer.start({ settings: ['synchronous_commit=local'] });

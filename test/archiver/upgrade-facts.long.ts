@@ -1,7 +1,7 @@
 /** The upgrade of a cluster whose archive has no tables of calls, tools and labels yet. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { releasedServer, RELEASES } from '../support/released.ts';
 import { Agent, assertCallsAgree, startAgentModel, untilRows } from './traffic.ts';

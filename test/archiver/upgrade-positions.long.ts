@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { COLD_KINDS, COOLING, Kinds, untilCold } from '../service/cold/kinds.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { releasedServer, RELEASES } from '../support/released.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import { COLD_KINDS, COOLING, Kinds, untilCold } from '../service/cold/kinds.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { PREVIOUS_RELEASE, releasedServer } from '../support/released.ts';
 import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';

@@ -9,11 +9,11 @@ import { ArchiveSetupError, type Queryable } from '../../archiver/postgres.ts';
 import { ArchiveSearch, FOLDED_WORDS } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
-import { openAccess } from '../support/archive-access.ts';
-import { KeptLog, MemoryBacklog, type NewArchiveMessage } from '../support/memory-archive.ts';
+import { openAccess } from '../support/archive/archive-access.ts';
+import { KeptLog, MemoryBacklog, type NewArchiveMessage } from '../support/archive/memory-archive.ts';
 import { append, created, user } from '../support/contexts-fixture.ts';
 import { freePort } from '../support/ports.ts';
-import { openDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 import { renderMessage } from '../../src/queries/index.ts';
 import { openTables, sliceOf } from './tables.ts';
 

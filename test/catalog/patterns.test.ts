@@ -6,7 +6,7 @@ import type { ListedRows } from '../../src/catalog/context-scan.ts';
 import { metadataTerm, personTerm, storedId, tenantOf } from '../../src/contexts/index.ts';
 import { LIST_ORDERS, type ListQuery } from '../../src/queries/index.ts';
 import { PURGE } from '../contexts/models/restores.ts';
-import { ALONE } from '../service/listed-rows.ts';
+import { ALONE } from '../service/listing/listed-rows.ts';
 import { TOMBSTONE } from '../support/contexts-fixture.ts';
 import { until } from '../support/mesh.ts';
 import { Streams } from './changes/readers.ts';

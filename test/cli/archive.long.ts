@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { cpSync, rmSync } from 'node:fs';
 import { test } from 'node:test';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
-import { fill, logsOf, say, send, TRIMMING } from '../support/archived-store.ts';
-import { queryOnce } from '../support/postgres.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
+import { fill, logsOf, say, send, TRIMMING } from '../support/archive/archived-store.ts';
+import { queryOnce } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { outputOf, run } from './setup.ts';
 

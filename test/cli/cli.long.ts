@@ -11,7 +11,7 @@ import { until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
 import { SHAPES } from './shapes.ts';
 import { directory, save as saveFile } from './files-fixtures.ts';
-import { fileText } from './import-samples.ts';
+import { fileText } from './import/import-samples.ts';
 import { outputOf, run, startNode } from './setup.ts';
 
 const KEY = 'the-key-of-clients';

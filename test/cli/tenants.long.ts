@@ -7,7 +7,7 @@ import { before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { decodeJwt } from 'jose';
 import { serve } from '../support/http-server.ts';
-import { openDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import { acme, ACME_IDS, assertRefused, cli, contentOf, cwd, idsIn } from './tenants-setup.ts';

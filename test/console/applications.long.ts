@@ -7,7 +7,7 @@ import { startModel, type Request } from '../programs/model.ts';
 import { itemsOf, lastTextOf, textOf } from '../programs/requests.ts';
 import { createWorkspace } from '../programs/workspace.ts';
 import type { Answer } from '../support/model/index.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { restoreCommand } from '../../src/admin/index.ts';
 import { say, startModel } from '../support/model/index.ts';
-import { PostgresServer, queryOnce } from '../support/postgres.ts';
+import { PostgresServer, queryOnce } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';

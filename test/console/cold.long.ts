@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { outputOf } from '../cli/setup.ts';
 import { startModel } from '../support/model/index.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';

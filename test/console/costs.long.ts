@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { Client } from '../../sdk/src/index.ts';
-import { assertShown, sumOf } from '../service/bill-replay.ts';
+import { assertShown, sumOf } from '../service/bill/bill-replay.ts';
 import { execute } from '../support/programs.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 

@@ -1,7 +1,7 @@
 /** A Postgres that stops or hangs shows in console, command line and metrics: an idle node, default settings. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';

@@ -4,7 +4,7 @@ import { execSync } from 'node:child_process';
 import { test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { until } from '../support/processes.ts';
-import { openDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
 function noon(daysAgo: number): string {

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { Agent, assertCallsAgree, startAgentModel } from '../archiver/traffic.ts';
-import { assertShown } from '../service/bill-replay.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { assertShown } from '../service/bill/bill-replay.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
 const postgres = await PostgresServer.start();

@@ -139,7 +139,7 @@ test('the command of earlier formats stores no call', () => {
 
 test('clear forgets calls for good, and its erasure spares later ones', () => {
   const chat = Chat.start();
-  // From CALL_FORMAT on, a clear deletes these rows at once (test/service/ledger.long.ts).
+  // From CALL_FORMAT on, a clear deletes these rows at once (test/service/bill/ledger.long.ts).
   chat.format = CALL_FORMAT - 1;
   const report = chat.call(0);
   chat.runAll([report, CLEAR, report]);

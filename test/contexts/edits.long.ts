@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { PROVIDERS } from '../../src/providers/provider-formats.ts';
 import { seeded } from '../property/texts.ts';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { SEED } from '../support/seed.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
 import { type Answer, until } from '../support/processes.ts';

@@ -16,7 +16,7 @@ import {
   SERVER_USER,
   startTlsPostgres,
   type TlsPostgres,
-} from '../support/postgres-tls.ts';
+} from '../support/postgres/postgres-tls.ts';
 import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 import { listens } from './listens.ts';

@@ -14,7 +14,7 @@ import {
   TRANSPORT,
   transportOf,
   type TlsPostgres,
-} from '../support/postgres-tls.ts';
+} from '../support/postgres/postgres-tls.ts';
 import { tool } from '../support/tools.ts';
 
 const run = promisify(execFile);

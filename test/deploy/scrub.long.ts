@@ -8,8 +8,8 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
-import { PostgresServer } from '../support/postgres.ts';
-import { filesWith } from '../support/postgres-files.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
+import { filesWith } from '../support/postgres/postgres-files.ts';
 import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 

@@ -9,7 +9,7 @@ import pg from 'pg';
 import { SWITCH_VIEWS } from '../../archiver/facts/views.ts';
 import { QUESTIONS } from '../archiver/questions.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 

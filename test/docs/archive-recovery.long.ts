@@ -4,11 +4,11 @@ import { cpSync, existsSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { fill, logsOf, say, send, TRIMMING } from '../support/archived-store.ts';
+import { fill, logsOf, say, send, TRIMMING } from '../support/archive/archived-store.ts';
 import { listen } from '../support/ports.ts';
-import { PostgresServer, queryOnce } from '../support/postgres.ts';
+import { PostgresServer, queryOnce } from '../support/postgres/postgres.ts';
 import { call, startCluster, until, type NodeProcess } from '../support/processes.ts';
-import { Standby } from '../support/standby.ts';
+import { Standby } from '../support/postgres/standby.ts';
 import { attempt, blocksOf, run } from './procedures.ts';
 
 /** The same database, over connections that break when a dump asks for the messages. */

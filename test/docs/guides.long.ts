@@ -11,7 +11,7 @@ import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { openDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 import { until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
 import { Terminal } from './terminal.ts';

@@ -10,7 +10,7 @@ import { serveModel, SMOLLM, TEXT } from '../providers/own-models/llama-server.t
 import { post, type Json } from '../providers/own-models/server-formats.ts';
 import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
-import { openDatabase } from '../support/postgres.ts';
+import { openDatabase } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';

@@ -6,7 +6,7 @@ import pg from 'pg';
 import { writeImages } from '../../archiver/images/writer.ts';
 import { newHeader } from '../../src/contexts/index.ts';
 import { Agent, startAgentModel, untilRows } from '../archiver/traffic.ts';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { call, until } from '../support/processes.ts';
 
 const { cluster, postgres } = await startArchivedCluster(1, {

@@ -6,10 +6,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { inTurns } from '../../src/base/in-turns.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
-import { SmallDisk } from '../support/small-disk.ts';
-import { buildWrongClock } from '../support/wrong-clock.ts';
+import { SmallDisk } from '../support/machine/small-disk.ts';
+import { buildWrongClock } from '../support/machine/wrong-clock.ts';
 
 const MIB = 1024 * 1024;
 const FILE_BYTES = 360 * 1024;

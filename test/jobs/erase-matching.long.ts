@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { COMMAND_FORMAT, formatOf, metadataTerm, storedId } from '../../src/contexts/index.ts';
 import { Expiry } from '../../src/jobs/expiry.ts';
 import { Tenants } from '../../src/catalog/index.ts';
-import { ALONE, OneGroup } from '../service/listed-rows.ts';
+import { ALONE, OneGroup } from '../service/listing/listed-rows.ts';
 
 for (const tenant of ['', 'acme']) {
   const own = (id: string): string => storedId(tenant, id);

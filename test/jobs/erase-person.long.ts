@@ -9,7 +9,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { OPERATOR, SECRET } from '../access/setup.ts';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { pgvectorBin } from '../support/model/embeddings.ts';
 import { until } from '../support/processes.ts';
 import { ROUNDS, SEED } from '../support/seed.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { groupOf } from '../../src/base/context-id.ts';
-import { openDatabase, type TestDatabase } from '../support/postgres.ts';
+import { openDatabase, type TestDatabase } from '../support/postgres/postgres.ts';
 import { ClusterProcesses, call, until } from '../support/processes.ts';
 import type { NodeProcess } from '../support/processes.ts';
 

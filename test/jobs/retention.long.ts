@@ -8,9 +8,9 @@ import { promisify } from 'node:util';
 import { Level } from 'level';
 import { groupOf } from '../../src/base/context-id.ts';
 import { Space, STATE_PREFIX_BYTES, TABLES, tableRange } from '../../src/storage/disk-format.ts';
-import { PostgresServer } from '../support/postgres.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
-import { buildWrongClock } from '../support/wrong-clock.ts';
+import { buildWrongClock } from '../support/machine/wrong-clock.ts';
 
 const HOUR = 3600;
 const WAIT_MS = 60_000;

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
-import { buildFaultyDisk, type FaultyDisk } from '../support/faulty-disk.ts';
+import { buildFaultyDisk, type FaultyDisk } from '../support/machine/faulty-disk.ts';
 import { History } from '../support/history.ts';
 import { createContexts } from '../support/retrying.ts';
 

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { test } from 'node:test';
 import { createClient, type Context } from '../../sdk/src/index.ts';
-import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
-import { assertApi, assertCommandLine, assertSql, replay } from './bill-replay.ts';
+import { assertApi, assertCommandLine, assertSql, replay } from './bill/bill-replay.ts';
 import { assertLarge, DATED, LARGE, TIMES, timesOf } from './stored-samples.ts';
 
 // Of four nodes, one has no replica of a context.

@@ -9,7 +9,7 @@ import { RenderCache } from '../../src/reads/render-cache.ts';
 import { read } from '../../src/reads/replica-reads.ts';
 import { Scanner } from '../../src/search/scan.ts';
 import { append, message, text, type Part } from '../support/contexts-fixture.ts';
-import { ALONE, OneGroup } from './listed-rows.ts';
+import { ALONE, OneGroup } from './listing/listed-rows.ts';
 
 export interface Answer {
   readonly passages: readonly {

@@ -6,7 +6,7 @@ import { test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Storage } from '../../src/storage/index.ts';
 import { until } from '../support/processes.ts';
-import { SmallDisk } from '../support/small-disk.ts';
+import { SmallDisk } from '../support/machine/small-disk.ts';
 import { confOf, newDirectory, writeGroups } from './stores.ts';
 
 const MIB = 1024 * 1024;

@@ -12,7 +12,7 @@ import { groupOf } from '../../src/base/context-id.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { createContexts, RetryingClient, textsOf } from '../support/retrying.ts';
-import { SmallDisk } from '../support/small-disk.ts';
+import { SmallDisk } from '../support/machine/small-disk.ts';
 
 const DISK_MIB = 2048;
 const CONTEXTS = 6;

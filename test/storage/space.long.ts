@@ -7,7 +7,7 @@ import { call, ClusterProcesses, type NodeProcess, until } from '../support/proc
 import { groupOf } from '../../src/base/context-id.ts';
 import { History } from '../support/history.ts';
 import { createContexts, textsOf } from '../support/retrying.ts';
-import { SmallDisk } from '../support/small-disk.ts';
+import { SmallDisk } from '../support/machine/small-disk.ts';
 
 const MiB = 1024 * 1024;
 const DISK_MIB = 120;

@@ -1,4 +1,4 @@
-/** Refusals of a browser's EventSource. test/deploy/nginx-failures.long.ts has the real browser. */
+/** Refusals of a browser's EventSource. test/deploy/nginx/nginx-failures.long.ts has the real browser. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ClusterProcesses, until } from '../support/processes.ts';

@@ -22,6 +22,11 @@ test('.ci/run and the workflow name every part', () => {
 test('a cluster runs beside neither another cluster nor very large texts', () => {
   const runsBeside = (name: string): boolean =>
     canRunTogether(jobsOf(['test/cluster/cluster.long.ts', `test/${name}.long.ts`]));
-  const neighbours = ['cluster/five', 'sdk/adapters/oversize', 'torture/torture', 'storage/wal'];
+  const neighbours = [
+    'cluster/members/five',
+    'sdk/adapters/oversize',
+    'torture/torture',
+    'storage/wal',
+  ];
   assert.deepEqual(neighbours.filter(runsBeside), ['storage/wal']);
 });

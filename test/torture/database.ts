@@ -1,9 +1,9 @@
 /** The archive's Postgres behind PgBouncer, and the campaign's own connections to its primary. */
 import pg from 'pg';
 import { isBlocked } from '../../archiver/postgres.ts';
-import { PgBouncer } from '../support/pgbouncer.ts';
-import { PostgresServer } from '../support/postgres.ts';
-import { Standby } from '../support/standby.ts';
+import { PgBouncer } from '../support/postgres/pgbouncer.ts';
+import { PostgresServer } from '../support/postgres/postgres.ts';
+import { Standby } from '../support/postgres/standby.ts';
 
 /** A wrong statement would skip its check for ever. Tables are missing only at the start. */
 const WRONG_STATEMENT = /^42(?!P01)/;

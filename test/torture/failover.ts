@@ -3,9 +3,9 @@
  * is pointed at the promoted standby. The nodes must repair what it lacks, by themselves.
  */
 import type { Dice } from '../providers/simulation/dice.ts';
-import type { PostgresServer } from '../support/postgres.ts';
+import type { PostgresServer } from '../support/postgres/postgres.ts';
 import type { NodeProcess } from '../support/processes.ts';
-import type { Standby } from '../support/standby.ts';
+import type { Standby } from '../support/postgres/standby.ts';
 import { awaitArchiveJobs, checkStorage } from './checks.ts';
 import { lossesOf, tablesOf, type Tables } from './losses.ts';
 import { GRACE_MS, type Site } from './site.ts';

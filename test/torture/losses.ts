@@ -2,7 +2,7 @@
  * Compares the tables of two servers. A former primary shows what a failover has lost, and when the
  * new one is repaired, without a word from the nodes.
  */
-import type { PostgresServer } from '../support/postgres.ts';
+import type { PostgresServer } from '../support/postgres/postgres.ts';
 import type { Loss } from './journal.ts';
 
 interface Message {

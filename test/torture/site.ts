@@ -3,7 +3,7 @@
  * can lose power.
  */
 import { Dice } from '../providers/simulation/dice.ts';
-import { buildFaultyDisk } from '../support/faulty-disk.ts';
+import { buildFaultyDisk } from '../support/machine/faulty-disk.ts';
 import { pgvectorBin } from '../support/model/embeddings.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
 import { ArchiveRelay, Network } from '../support/relays.ts';

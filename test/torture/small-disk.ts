@@ -4,7 +4,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { readdir, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { buildPreload } from '../support/faulty-disk.ts';
+import { buildPreload } from '../support/machine/faulty-disk.ts';
 import { History } from '../support/history.ts';
 import { call, type NodeProcess } from '../support/processes.ts';
 import { createContexts } from '../support/retrying.ts';

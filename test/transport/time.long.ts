@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { type Answer, call, ClusterProcesses, until } from '../support/processes.ts';
-import { buildWrongClock, type WrongClock } from '../support/wrong-clock.ts';
+import { buildWrongClock, type WrongClock } from '../support/machine/wrong-clock.ts';
 
 const TWO_DAYS = 2 * 24 * 3600;
 /** Enough that every node leads some of them. */

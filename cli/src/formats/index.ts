@@ -1,6 +1,6 @@
 /**
  * The table of formats that `fastpaca import` reads: records in, pieces of conversations out.
- * To add one, list it here and put a sample into test/cli/import-samples.ts.
+ * To add one, list it here and put a sample into test/cli/import/import-samples.ts.
  */
 import { ADK } from './adk.ts';
 import { ATIF } from './atif.ts';

@@ -28,7 +28,7 @@ import {
 } from '../../../src/contexts/index.ts';
 import { Cooling } from '../../../src/jobs/cooling.ts';
 import { policyText, renderMessage } from '../../../src/queries/index.ts';
-import { KeptLog } from '../../support/memory-archive.ts';
+import { KeptLog } from '../../support/archive/memory-archive.ts';
 import { erase, hasRange, modelStore, PostgresDown, writeSlice } from './postgres.ts';
 import type { Database, Tables } from './postgres.ts';
 import type { Volumes } from './raft.ts';

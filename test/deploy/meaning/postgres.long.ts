@@ -6,8 +6,8 @@ import { after, test } from 'node:test';
 import { blocksOf, run } from '../../docs/procedures.ts';
 import { ABOUT_DOG, PUPPY, startPostgres, startSite } from '../../models/meaning/site.ts';
 import { pgvectorBin, startEmbeddings } from '../../support/model/embeddings.ts';
-import { filesWith } from '../../support/postgres-files.ts';
-import { queryOnce } from '../../support/postgres.ts';
+import { filesWith } from '../../support/postgres/postgres-files.ts';
+import { queryOnce } from '../../support/postgres/postgres.ts';
 import { until } from '../../support/processes.ts';
 import { ROOT } from '../../support/programs.ts';
 

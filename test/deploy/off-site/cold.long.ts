@@ -4,7 +4,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { COLD_KINDS, COOLING, Kinds, untilCold } from '../../service/cold/kinds.ts';
-import { startArchivedCluster } from '../../support/archived-cluster.ts';
+import { startArchivedCluster } from '../../support/archive/archived-cluster.ts';
 import { Terminal } from './terminal.ts';
 
 const { cluster, postgres } = await startArchivedCluster(1, COOLING);

@@ -9,7 +9,7 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { parseEnv } from 'node:util';
-import { PostgresServer } from '../../support/postgres.ts';
+import { PostgresServer } from '../../support/postgres/postgres.ts';
 import { call, ClusterProcesses, until } from '../../support/processes.ts';
 import { createContexts, RetryingClient, textsOf, Writers } from '../../support/retrying.ts';
 import { settingOf } from '../systemd.ts';

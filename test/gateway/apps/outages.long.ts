@@ -16,7 +16,7 @@ import {
   until,
   type NodeProcess,
 } from '../../support/processes.ts';
-import { SmallDisk } from '../../support/small-disk.ts';
+import { SmallDisk } from '../../support/machine/small-disk.ts';
 import { textsOf, tooLong } from '../calls/setup.ts';
 
 const APIS = { 'chat/completions': 'messages', responses: 'input', 'v1/messages': 'messages' };

@@ -1,5 +1,5 @@
 /** Compares the bill by user, in the API and in SQL, with the oracle's payers and callers. */
-import type { PostgresServer } from '../../support/postgres.ts';
+import type { PostgresServer } from '../../support/postgres/postgres.ts';
 import { NOBODY, type Conversation } from './rules.ts';
 import type { Site } from './site.ts';
 

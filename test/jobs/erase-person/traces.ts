@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { constants, zstdDecompressSync } from 'node:zlib';
 import { bearer, OPERATOR } from '../../access/setup.ts';
-import type { PostgresServer } from '../../support/postgres.ts';
+import type { PostgresServer } from '../../support/postgres/postgres.ts';
 import type { ClusterProcesses } from '../../support/processes.ts';
 import type { Site } from './site.ts';
 

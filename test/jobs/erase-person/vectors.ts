@@ -3,7 +3,7 @@ import { after } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
 import { UNEMBEDDED, VECTORS, vectorsIn } from '../../support/model/stored-vectors.ts';
-import type { PostgresServer } from '../../support/postgres.ts';
+import type { PostgresServer } from '../../support/postgres/postgres.ts';
 import { until } from '../../support/processes.ts';
 import { openRoom } from './late-writes.ts';
 import { erasedEverywhere } from './rules.ts';

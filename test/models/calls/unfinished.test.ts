@@ -10,7 +10,7 @@ import { ledgerName, type Usage } from '../../../src/contexts/index.ts';
 import { messages } from '../../../src/gateway/protocols/messages.ts';
 import { brokenOff } from '../../../src/models/call-meter.ts';
 import { lacksPrice, noCalls, Prices, readReport, Runs } from '../../../src/prices/index.ts';
-import { ALONE, OneGroup } from '../../service/listed-rows.ts';
+import { ALONE, OneGroup } from '../../service/listing/listed-rows.ts';
 import { prepareCall } from './setup.ts';
 
 const MODEL = 'claude-sonnet-4-5';

@@ -4,7 +4,7 @@ import { EMBEDDING_SETTINGS } from '../../../src/config/upstream-settings.ts';
 import { Embedder } from '../../../src/models/meaning/embedder.ts';
 import { batchesOf } from '../../../src/models/meaning/waiting-texts.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
-import { KeptLog } from '../../support/memory-archive.ts';
+import { KeptLog } from '../../support/archive/memory-archive.ts';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
 
 async function open(t: TestContext) {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
-import { queryOnce } from '../../support/postgres.ts';
+import { queryOnce } from '../../support/postgres/postgres.ts';
 import { ABOUT_DOG, PUPPY, SMALL_TALK, startPostgres, startSite } from './site.ts';
 
 const OFF = { FASTPACA_EMBEDDING_MODEL: '' };

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after } from 'node:test';
 import { pgvectorBin } from '../../support/model/embeddings.ts';
-import { PostgresServer } from '../../support/postgres.ts';
+import { PostgresServer } from '../../support/postgres/postgres.ts';
 import { call, startCluster, until } from '../../support/processes.ts';
 
 export const PUPPY = 'We brought home a puppy, Rex.';

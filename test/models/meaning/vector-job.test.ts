@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { VectorJob, type VectorJobOptions } from '../../../src/models/meaning/vector-job.ts';
 import { UpstreamError } from '../../../src/models/upstream.ts';
-import { KeptLog } from '../../support/memory-archive.ts';
+import { KeptLog } from '../../support/archive/memory-archive.ts';
 
 type Step = 'prepare' | 'check' | 'embed' | 'finish';
 

@@ -20,7 +20,7 @@ import { createClient, type Client } from '../../../sdk/src/index.ts';
 import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
 import { FastpacaSaver } from '../../../sdk/src/langgraph.ts';
 import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
-import { olderNode } from '../older-node.ts';
+import { olderNode } from '../cluster/older-node.ts';
 import { url as baseUrl } from '../setup.ts';
 
 const runner = new Runner({ tracingDisabled: true });

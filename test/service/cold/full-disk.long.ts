@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { before, test } from 'node:test';
-import { backup } from '../../../cli/src/backup.ts';
+import { backup } from '../../../cli/src/backup/backup.ts';
 import { restoreCommand } from '../../../src/admin/index.ts';
-import { startArchivedCluster } from '../../support/archived-cluster.ts';
+import { startArchivedCluster } from '../../support/archive/archived-cluster.ts';
 import { call, until } from '../../support/processes.ts';
 import { COLD_KINDS, COOLING, Kinds, untilCold } from './kinds.ts';
 

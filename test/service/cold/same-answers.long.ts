@@ -10,7 +10,7 @@ import { isCold } from '../../../src/contexts/index.ts';
 import { Cooling } from '../../../src/jobs/cooling.ts';
 import { Dice } from '../../providers/simulation/dice.ts';
 import { json, say, serveModel } from '../../support/model/index.ts';
-import { PostgresServer } from '../../support/postgres.ts';
+import { PostgresServer } from '../../support/postgres/postgres.ts';
 import { ROUNDS, SEED } from '../../support/seed.ts';
 import { append, OVERVIEWS, READS, remove, report, UNDELETE, WRITES, type Calls } from './calls.ts';
 import { Chat } from './chat.ts';

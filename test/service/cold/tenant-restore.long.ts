@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { startArchivedCluster } from '../../support/archived-cluster.ts';
+import { startArchivedCluster } from '../../support/archive/archived-cluster.ts';
 import { execute } from '../../support/programs.ts';
 import { COLD_KINDS, COOLING, Kinds, untilCold } from './kinds.ts';
 

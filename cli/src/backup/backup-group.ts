@@ -1,0 +1,70 @@
+/** Download of one group for a backup: splits its stream (src/base/backup-stream.ts) into files. */
+import { createWriteStream } from 'node:fs';
+import { appendFile, rm } from 'node:fs/promises';
+import { pipeline } from 'node:stream/promises';
+import { promisify } from 'node:util';
+import { createGzip, gzip } from 'node:zlib';
+import {
+  END,
+  frame,
+  FrameReader,
+  WITH_ARCHIVED,
+  type LostContext,
+  type RoundEnd,
+} from '../../../src/base/backup-stream.ts';
+
+const FILE = { mode: 0o600, flush: true };
+
+/** Another attempt would fail the same way. */
+export class PermanentError extends Error {}
+
+export interface GroupPaths {
+  readonly snapshot: string;
+  readonly archived: string;
+}
+
+/** The conversations that it lacks. Null if the node sends no archived messages, whether or not it has some. */
+export async function saveGroup(
+  body: AsyncIterable<Uint8Array>,
+  paths: GroupPaths,
+): Promise<readonly LostContext[] | null> {
+  const frames = new FrameReader(body);
+  try {
+    await rm(paths.archived, { force: true });
+    const first = await frames.frame();
+    const hasArchived = Buffer.from(WITH_ARCHIVED).equals(first);
+    const lost = hasArchived ? await saveRounds(frames, paths) : null;
+    if (!hasArchived) await saveSnapshot(frames, paths.snapshot, first);
+    // Reading to the end keeps the connection open.
+    await frames.hasMore();
+    return lost;
+  } finally {
+    await frames.close();
+  }
+}
+
+async function saveRounds(frames: FrameReader, paths: GroupPaths): Promise<readonly LostContext[]> {
+  for (;;) {
+    await saveSnapshot(frames, paths.snapshot);
+    // A gzip member for each block, so that a change leaves the bytes of other blocks as they are.
+    for await (const block of frames.frames()) {
+      await appendFile(paths.archived, await promisify(gzip)(block), { mode: FILE.mode });
+    }
+    // Creates the file if there was no block, and syncs it.
+    await appendFile(paths.archived, '', FILE);
+    const end = JSON.parse(Buffer.from(await frames.frame()).toString()) as RoundEnd;
+    if (end.next === 'failure') throw new (end.isPermanent ? PermanentError : Error)(end.message);
+    if (end.next === 'end') return end.lost ?? [];
+  }
+}
+
+/** `first`: a chunk that was read already. */
+async function saveSnapshot(frames: FrameReader, path: string, first?: Uint8Array): Promise<void> {
+  async function* bytes(): AsyncGenerator<Uint8Array> {
+    if (first !== undefined) yield frame(first);
+    for await (const chunk of frames.chunks()) yield frame(chunk);
+    yield frame();
+    yield Buffer.from(END);
+  }
+  await pipeline(bytes(), createGzip(), createWriteStream(path, FILE));
+}

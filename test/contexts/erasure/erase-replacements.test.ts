@@ -1,0 +1,146 @@
+/** An erasure withdraws the replacements of clients that may quote the erased message. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { CALL_FORMAT, type Command } from '../../../src/contexts/index.ts';
+import { pieceAnswer, type Piece } from '../../../src/reads/summary-piece.ts';
+import {
+  append,
+  assistant,
+  call,
+  compact,
+  created,
+  MemoryRows,
+  message,
+  policy,
+  system,
+  text,
+  textOf,
+  tool,
+  user,
+} from '../../support/contexts-fixture.ts';
+import { checkSums, edit, erase, fork } from '../models/edits.ts';
+
+const SECRET = 'osprey';
+const quote = (role = 'user') => message(role, [text(SECRET)]);
+const removal = (seq: number, erase = true): Command => edit(seq, null, { erase });
+
+/** Message 2 is the secret. */
+function chat(): MemoryRows {
+  const rows = created({ tokenBudget: 1000, policy: policy({ strategy: 'manual' }) });
+  rows.run(append([system(), quote(), assistant(), user(), assistant()]));
+  return rows;
+}
+
+function pieceOf(rows: MemoryRows): Piece | null {
+  const target = { rows, context: 'c', header: rows.head, config: rows.config('c')! };
+  return JSON.parse(String(pieceAnswer(target, { tokens: null, keepRatio: 0, shorten: true })));
+}
+
+async function assertGone(rows: MemoryRows): Promise<void> {
+  checkSums(rows, 'after the erasure');
+  assert.ok(!JSON.stringify(pieceOf(rows)).includes(SECRET));
+  await erase(rows);
+  const left = [...rows.stored].filter(([, row]) => textOf(row).includes(SECRET));
+  assert.deepEqual(
+    left.map(([name]) => name),
+    [],
+  );
+}
+
+test('the replacement leaves, the system prompt returns, and a summary is due', async () => {
+  const rows = chat();
+  rows.run(compact([quote('system'), quote()], { keepFromSeq: 4 }));
+  const { reply } = rows.run(removal(2));
+  assert.partialDeepStrictEqual(reply, { ok: true, version: rows.head.version });
+  assert.equal(rows.shown(), '1,4,5');
+  assert.equal(rows.head.summary?.isBehind, true);
+  assert.deepEqual(
+    pieceOf(rows)?.messages.map(({ seq }) => seq),
+    [3],
+  );
+  await assertGone(rows);
+});
+
+test('a replacement from before the message stays', async () => {
+  const rows = chat();
+  rows.run(compact([user()]));
+  rows.run(append([user(), assistant()]));
+  rows.run(removal(6));
+  await erase(rows);
+  assert.equal(rows.head.window.replacementCount, 1);
+});
+
+const STORIES: Record<string, (rows: MemoryRows) => unknown> = {
+  'a later compaction has replaced it': (rows) => {
+    rows.run(compact([quote()]));
+    rows.run(compact([]));
+    rows.run(removal(2));
+  },
+  'the message was removed earlier': (rows) => {
+    rows.run(removal(2, false));
+    rows.run(compact([quote()]));
+    rows.run(removal(2));
+  },
+  'a rewind erases a message that was removed earlier': (rows) => {
+    rows.run(append([], { rewindTo: 1 }));
+    rows.run(compact([quote()]));
+    rows.run(append([user()], { rewindTo: 1, erase: true }));
+  },
+  'a rewind follows before its rows are deleted': (rows) => {
+    rows.run(compact([quote()]));
+    rows.run(append([user(), assistant()]));
+    rows.run(removal(2));
+    rows.run(append([], { rewindTo: 6 }));
+  },
+  'a later message answers its call': (rows) => {
+    rows.run(compact([quote(), assistant(call('a'))]));
+    rows.run(append([tool('a'), assistant()]));
+    rows.run(removal(2));
+    assert.equal(rows.shown(), '7');
+  },
+};
+for (const [name, story] of Object.entries(STORIES)) {
+  test(`no row has the text of a replacement if ${name}`, async () => {
+    const rows = chat();
+    story(rows);
+    await assertGone(rows);
+  });
+}
+
+test('a summary that took in the replacement leaves, even if it ends before the message', async () => {
+  const rows = created({ tokenBudget: 70, policy: policy({ strategy: 'manual' }) });
+  rows.run(append([user(), assistant(), user(), assistant(), quote(), assistant()]));
+  rows.run(compact([quote()], { keepFromSeq: 3 }));
+  const [from, to] = [3, 5].map((seq) => ({ seq, part: 0, offset: 0 }));
+  const range = { version: rows.head.version, from: from!, to: to!, isLast: true };
+  rows.run({ type: 'summarise', context: 'c', ...range, message: quote() });
+  assert.equal(rows.head.window.summary?.end.seq, 5);
+  rows.run(removal(5));
+  await assertGone(rows);
+});
+
+test("a fork's replacement may quote the messages that it kept", async () => {
+  const rows = chat();
+  rows.run(compact([quote()], { keepFromSeq: 2 }));
+  const copy = new MemoryRows();
+  fork(rows, copy, { atSeq: 5 });
+  copy.run(removal(2));
+  await assertGone(copy);
+});
+
+test('a command of a released format leaves the replacement', () => {
+  const rows = chat();
+  rows.run(compact([quote()]));
+  rows.format = CALL_FORMAT - 1;
+  rows.run(removal(2));
+  assert.equal(rows.head.window.replacementCount, 1);
+});
+
+test('the messages of a rewind follow the withdrawal, so its answer has the newest version', async () => {
+  const rows = chat();
+  rows.run(append([], { rewindTo: 1 }));
+  rows.run(compact([quote()], { keepFromSeq: 1 }));
+  const { reply } = rows.run(append([user()], { rewindTo: 1, erase: true }));
+  assert.partialDeepStrictEqual(reply, { ok: true, firstVersion: rows.head.version });
+  await assertGone(rows);
+});

@@ -1,0 +1,60 @@
+/** Sums of costs when the cluster cannot give all of them, and when calls come between two pages. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { countUncovered } from '../../../src/catalog/bill/accounts.ts';
+import { Bill } from '../../../src/catalog/bill/bill.ts';
+import { put } from '../../support/contexts-fixture.ts';
+import { ALONE, OneGroup } from '../listing/listed-rows.ts';
+
+function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows = new OneGroup()) {
+  const bill = new Bill({ ...ALONE, rows, prices: new Map(), ...changes });
+  const filter = { prefixes: [''], ids: [], terms: [], since: null, until: null };
+  const query = {
+    by: 'context',
+    filter,
+    ledgerTenant: '',
+    limit: 1,
+    consistency: 'linearizable',
+  } as const;
+  const page = async (cursor: string | null = null) =>
+    JSON.parse(`${await bill.page({ ...query, cursor }, () => '')}`);
+  const report = (context: string, inputTokens: number): void => {
+    const counts = { inputTokens, outputTokens: 0, cachedTokens: 0, toolTokens: 0 };
+    rows.create(context);
+    rows.run({ type: 'model_call', context, version: 0, ...counts });
+  };
+  return { page, report };
+}
+
+test('a group without a leader or a host is an error', async () => {
+  const others = (group: number): boolean => group !== 7;
+  const leaderless = { ...ALONE.router, barrier: async (group: number) => others(group) };
+  for (const router of [leaderless, { ...ALONE.router, hosts: others }]) {
+    await assert.rejects(open({ router }).page(), { code: 'raft_unavailable', message: /group 7/ });
+  }
+});
+
+test('a later page leaves out newer calls', async () => {
+  const { page, report } = open();
+  report('a', 20);
+  report('b', 10);
+  const first = await page();
+  assert.equal(first.rows[0].key, 'a');
+  report('b', 30);
+  const second = await page(first.next_cursor);
+  assert.deepEqual([second.rows[0].key, second.total], ['b', first.total]);
+  assert.equal((await page()).total.input_tokens, 60);
+});
+
+test("a group without indexes counts the contexts that lack their application's retention", async () => {
+  const rows = new OneGroup();
+  const metadataText = Buffer.from('{"app":"shop"}');
+  for (const [context, followsTtl] of Object.entries({ follows: true, own: false })) {
+    const app = { name: 'shop', followsTtl, followsPolicy: false, hasUpstream: false };
+    rows.run({ ...put({ metadataText, ttlSeconds: 60, app }), context });
+  }
+  const bill = new Bill({ ...ALONE, rows, prices: new Map() });
+  const { accounts } = await bill.accounts.apps('', { range: null, limit: 10, client: '' });
+  const counts = accounts.map((each) => countUncovered(each, { ttl: true, policy: false }));
+  assert.deepEqual(counts, [1]);
+});
