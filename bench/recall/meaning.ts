@@ -2,7 +2,6 @@
 import { pgvectorBin, startEmbeddings } from '../../test/support/model/embeddings.ts';
 import { PostgresServer } from '../../test/support/postgres/postgres.ts';
 import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
-import { archiveAt } from '../archive/backlog.ts';
 import { Latencies, timed } from '../load/latencies.ts';
 import { printHead, printRow } from '../report/table.ts';
 import { recall, store, type Sample } from './locomo.ts';
@@ -16,7 +15,8 @@ const CALLS = 100;
 export async function startVectorArchive(model: string, url: string) {
   const postgres = await PostgresServer.start({ bin: pgvectorBin() });
   const env = {
-    ...archiveAt(postgres.url),
+    FASTPACA_ARCHIVER_ENABLED: 'true',
+    DATABASE_URL: postgres.url,
     FASTPACA_EMBEDDING_MODEL: model,
     FASTPACA_EMBEDDING_URL: url,
   };

@@ -22,8 +22,6 @@ const ALONE = matching([
 const STARTS_CLUSTER = /(\.start|\.create|start\w*Cluster)\(\s*[2-9]\b|'--cluster'/;
 /** Very large texts, and clusters that the pattern above does not find. */
 const DEMANDING = matching([
-  'bench/bench',
-  'bench/programs',
   'chat/browser',
   'cli/large-files',
   'deploy/compose',

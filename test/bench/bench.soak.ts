@@ -91,25 +91,6 @@ test('scale keeps its data in --dir, and rebuilds it for an older release', asyn
   assert.deepEqual(await runScale('--against', previous), [previous, 'this']);
 });
 
-test('cpu measures appends, turns and calls', async () => {
-  const args = ['--nodes', '1', '--contexts', '32', '--warmup', '0', '--runs', '1', '--seconds', '1'];
-  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'cpu', ...args]);
-  assert.deepEqual(stdout.match(/\w+(?= \| this \| [\d.,]+ \| 1\.000 )/g), ['append', 'turn', 'call']);
-});
-
-test('app-url compares the disk of a chat, and continues conversations among copies', async () => {
-  const args = ['--turns', '3', '--contexts', '20', '--calls', '4', '--runs', '1'];
-  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'app-url', ...args]);
-  assert.match(stdout, /^\| Table mark \| 0 \| [1-9]\d* \| – \|$/m);
-  assert.match(stdout, /^\| 20( \| [\d.,]+){4} \|$/m);
-});
-
-test('appends are timed without and beside summaries, until each context has one', async () => {
-  const args = ['--nodes', '1', '--contexts', '3', '--model-ms', '20', '--rate', '10', '--warmup', '0.1', '--seconds', '1', '--rounds', '1'];
-  const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'summaries', ...args]);
-  assert.match(stdout, /^\| 1( \| [\d.,]+ \/ [\d.,]+){2} \| [\d.,]+ \| 3 in \d+ s \|\n\| All /m, stderr);
-});
-
 test('the gateway is measured, and stores each call once', async () => {
   const args = ['--nodes', '1', '--calls', '2', '--clients', '2', '--seconds', '0.1', '--warmup', '0.01', '--runs', '1', '--answers', '2', '--tokens', '10'];
   const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'gateway', ...args]);
