@@ -13,17 +13,7 @@ interface Folder {
 const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
     path: '../bench/programs',
-    names: [
-      'cost',
-      'gateway',
-      'live',
-      'peak',
-      'recall',
-      'recovery',
-      'rolling',
-      'scale',
-      'sizing',
-    ],
+    names: ['cost', 'gateway', 'live', 'peak', 'recall', 'recovery', 'rolling', 'scale', 'sizing'],
     unnamed: 'main',
   },
   property: {

@@ -15,6 +15,7 @@ import {
   type Command,
   type GroupPosition,
 } from '../../src/contexts/records/index.ts';
+import { hasOutlastedGrace } from './grace-before-trim.ts';
 import type { ArchiveCluster, ArchiveGroups, GroupMove, RepairKind } from './ports.ts';
 import type { Watch } from './watch.ts';
 
@@ -81,7 +82,7 @@ export class GroupWriter {
   /** Whether the nodes may delete their copy: a majority has seen it in Postgres after the grace. */
   isSettled({ position, at }: Written): boolean {
     const { watch } = this.#parts;
-    return this.isLive && at < watch.settledBefore && watch.hasSeen(this.group, position);
+    return this.isLive && hasOutlastedGrace({ group: this.group, position, at }, watch);
   }
 
   /** Records committed writes in Raft. False unless that is done: they must then be repeated. */

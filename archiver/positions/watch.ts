@@ -8,6 +8,7 @@ import {
   newestImage,
   type GroupPosition,
 } from '../../src/contexts/records/index.ts';
+import { graceCutoff } from './grace-before-trim.ts';
 import type {
   ArchiveCluster,
   ArchiveGroups,
@@ -105,9 +106,8 @@ export class Watch {
     const { cluster, graceMs } = this.#options;
     const confirmed = cluster.record()?.confirmed ?? null;
     const seenStep = this.#latest?.positions.cluster?.step ?? 0;
-    // Only the same position shows that this node's database is that of the majority.
-    if (!this.mayWrite || confirmed === null || seenStep < confirmed.step) return 0;
-    return Math.max(0, Math.min(confirmed.at - graceMs, this.witnessedAt));
+    if (!this.mayWrite) return 0;
+    return graceCutoff({ confirmed, seenStep, witnessedAt: this.witnessedAt }, graceMs);
   }
 
   /** Whether the database had this position of the group at the last observation. */

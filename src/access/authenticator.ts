@@ -9,7 +9,7 @@ import { isOpen, type Config } from '../config/config.ts';
 import { RELOAD_MS, Source } from '../config/sources.ts';
 import { ApiError, StartError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
-import { parseMapping, type Mapping } from './claims.ts';
+import { parseMapping, type Mapping } from './jwt-rights.ts';
 import { covers, OPEN, type Grant, type Key } from './grant.ts';
 import { looksLikeJwt, parseKeySet, verifyJwt, type KeySet } from './jwt.ts';
 import { apiKey, digestOf, parseKeys } from './keys.ts';

@@ -10,6 +10,6 @@ export { Authenticator } from './authenticator.ts';
 export { ANY_TENANT, inTenant, isOperator, NOBODY } from './grant.ts';
 export type { Grant } from './grant.ts';
 export { jwtWarnings } from './jwt.ts';
-export { Shares } from './shares.ts';
-export type { Lane } from './shares.ts';
+export { Shares } from './time-shares.ts';
+export type { Lane } from './time-shares.ts';
 export { TOKEN_BODY } from './tokens.ts';

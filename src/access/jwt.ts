@@ -9,7 +9,7 @@ import { asObject } from '../base/json.ts';
 import { shorten } from '../base/validation.ts';
 import type { Config } from '../config/config.ts';
 import { ApiError, messageOf } from '../base/errors.ts';
-import { grantOf, type Mapping } from './claims.ts';
+import { grantOf, type Mapping } from './jwt-rights.ts';
 import type { Grant } from './grant.ts';
 
 const HMAC = ['HS256', 'HS384', 'HS512'];

@@ -11,7 +11,7 @@ import { backupJob } from './backup-records.ts';
 import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
-import type { Recorder } from './recorder.ts';
+import type { Recorder } from './timeline-recorder.ts';
 import { canSpare, hasDataReplica, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';
 

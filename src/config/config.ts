@@ -275,7 +275,7 @@ function jwtConfig(from: Reader) {
   const jwks = from.place('FASTPACA_JWT_JWKS');
   const issuers = from.claimValues('FASTPACA_JWT_ISSUER');
   const audiences = from.claimValues('FASTPACA_JWT_AUDIENCE');
-  // Templates; src/access/claims.ts reads them.
+  // Templates; src/access/jwt-rights.ts reads them.
   const mapping = { contexts: from.place('FASTPACA_JWT_CONTEXTS'), tenant: from.place('FASTPACA_JWT_TENANT'), user: from.place('FASTPACA_JWT_USER'), rights: from.place('FASTPACA_JWT_RIGHTS') };
   if (jwks?.includes('://') === true && !(/^https?:\/\/[^@/]+(\/|$)/i.test(jwks) && URL.canParse(jwks))) {
     throw from.bad('FASTPACA_JWT_JWKS', 'a path, or a URL that starts with https:// or http://, without a user name');

@@ -3,7 +3,7 @@
  */
 export * from './records/index.ts';
 export { apply, withHeader } from './commands/apply.ts';
-export { isChange, withChangeIndex } from './commands/change-index.ts';
+export { isChange, withChangeIndex } from './commands/feed-events.ts';
 export { ROOT_FIELD } from './commands/purge.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';
@@ -22,7 +22,8 @@ export { isQuestion } from './window/floor.ts';
 export { withoutGuessedOutputs } from './window/guessed-outputs.ts';
 export { tokensOf } from './window/shrink-results.ts';
 export { loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
-export { aheadTokens, dueRange, hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
+export { aheadTokens, dueRange } from './window/when-to-summarise.ts';
+export { hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
 export type { Summarised } from './window/summary-ranges.ts';
 export { copyCommand } from './commands/fork-source.ts';
 export type { CopiedMessage, ForkQuery, ForkSource } from './commands/fork-source.ts';

@@ -1,6 +1,6 @@
 /** Marks the parts that a fork copies with what only the history of the source tells (src/contexts/records/part-marks.ts). */
 import { inWindow, marked, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
-import { mayOpen } from './opening.ts';
+import { mayOpen } from './system-prompt.ts';
 import { copyName, Prompts, signaturesOf } from './prompts.ts';
 import { speakerOf } from './stored-parts.ts';
 

@@ -24,7 +24,7 @@ import { CallIds } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { sentItems } from './omissions.ts';
-import { Opening } from './opening.ts';
+import { Opening } from './system-prompt.ts';
 import { Origins } from './origins.ts';
 import { RequestFiles, retype, type Slot } from './request-files.ts';
 import type { ShownElement } from './result-notes.ts';

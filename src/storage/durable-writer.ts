@@ -9,7 +9,7 @@
  */
 import { messageOf } from '../base/errors.ts';
 import type { Database } from './database.ts';
-import type { Throttle } from './throttle.ts';
+import type { Throttle } from './full-disk-throttle.ts';
 
 /** Collects the rows of a batch. Copies keys and values at once: callers may reuse their buffers. */
 export interface RowSink {

@@ -78,11 +78,7 @@ test('a peer gets the same warm-up as the store', async () => {
 });
 
 test('a missing file, and sizes that contradict each other, exit with 2', async () => {
-  for (const command of [
-    'recall none.json',
-    'scale --nodes 4',
-    'peak --after 5',
-  ]) {
+  for (const command of ['recall none.json', 'scale --nodes 4', 'peak --after 5']) {
     await assert.rejects(bench(command), { code: 2 }, command);
   }
 });

@@ -9,7 +9,7 @@ import {
   restartAdvice,
   type ReportedStatus,
 } from '../../src/cluster/advice.ts';
-import { Recorder } from '../../src/cluster/recorder.ts';
+import { Recorder } from '../../src/cluster/timeline-recorder.ts';
 import { loadTimeline, saveTimeline } from '../../src/cluster/timeline-file.ts';
 import { eventsOf, withPeers } from '../../src/cluster/timeline-text.ts';
 import { Timeline, type Entry } from '../../src/cluster/timeline.ts';

@@ -163,7 +163,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     test: 'a copy of the volumes is fenced, even if it starts at once',
   },
   'skip-grace': {
-    source: 'archiver/positions/group-writer.ts',
+    source: 'archiver/positions/grace-before-trim.ts',
     from: 'at < watch.settledBefore',
     to: 'true',
     file: 'test/archiver/positions/proofs.test.ts',
@@ -338,7 +338,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     test: 'a refused write stores none of its files',
   },
   'log-erased-content': {
-    source: 'src/replication/screen.ts',
+    source: 'src/replication/keep-out-of-log.ts',
     from: 'header.erasedVersion > 0',
     to: 'false',
     file: 'test/service/late-writes.test.ts',
@@ -457,7 +457,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     test: 'the sums count each call once, and lose those of a removed context',
   },
   'unreported-purge': {
-    source: 'src/contexts/commands/change-index.ts',
+    source: 'src/contexts/commands/feed-events.ts',
     from: 'isVisible(header) || isVisible(stored.header(command.context))',
     to: 'isVisible(header)',
     file: 'test/catalog/changes/kinds.test.ts',

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { settingsOf } from '../../src/ingest/index.ts';
-import { Races } from '../../src/service/races.ts';
+import { Races } from '../../src/service/conflict-retries.ts';
 import { Mesh } from '../support/mesh.ts';
 
 const groups = [...new Set(['patched', 'mixed', 'created', 'left'].map(groupOf))];

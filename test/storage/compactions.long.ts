@@ -8,7 +8,7 @@ import { setImmediate } from 'node:timers/promises';
 import { openDatabase } from '../../src/storage/database.ts';
 import { DiskSpace } from '../../src/storage/disk-space.ts';
 import { DurableWriter } from '../../src/storage/durable-writer.ts';
-import { Throttle } from '../../src/storage/throttle.ts';
+import { Throttle } from '../../src/storage/full-disk-throttle.ts';
 import { limitsOf } from '../../src/storage/volume.ts';
 import { until } from '../support/processes.ts';
 import { newDirectory } from './stores.ts';

@@ -8,7 +8,7 @@ import { applyArchiving, isArchiveCommand, type ArchiveCommand } from './archivi
 import { attach, referenceWrites } from '../records/attachments.ts';
 import { beginCall, endCall } from './calls.ts';
 import { applyCooling, endingCopy, isCoolingCommand, refusalOfCold, type CoolingCommand } from './cooling.ts';
-import { mayHaveEffects, withEffects } from './effects.ts';
+import { mayHaveEffects, withEffects } from './effects-on-calls.ts';
 import { applyLoss, isLossCommand, namingLoss, withoutImage, type LossCommand } from './losses.ts';
 import { addToLedger } from '../records/calls/ledger.ts';
 import { Transaction, type StepCommand } from './transaction.ts';

@@ -276,7 +276,7 @@ function takeBackQuestion(
 
 /**
  * An end with text is refused whole, which keeps that text out of the log after an erasure
- * (src/replication/screen.ts). The node then sends the record alone.
+ * (src/replication/keep-out-of-log.ts). The node then sends the record alone.
  */
 function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
   const { context } = tx;

@@ -13,7 +13,8 @@ import type { Write } from '../records/tables.ts';
 import { encodeCompaction, encodeCut, taskRules } from '../records/window-history.ts';
 import { withSummary, type WindowState } from '../records/window-state.ts';
 import { cutWindow, needsTexts, type CutInput, type CutWindow } from '../window/cut-window.ts';
-import { coveredEnd, isBehind, isUnchanged, takesSummaries } from '../window/summary-ranges.ts';
+import { coveredEnd, isUnchanged, takesSummaries } from '../window/summary-ranges.ts';
+import { isBehind } from '../window/when-to-summarise.ts';
 import { RowSource, withWrites } from '../window/window-items.ts';
 
 export function summarise(target: Target, command: CommandOf<'summarise'>): Outcome {

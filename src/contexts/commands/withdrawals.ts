@@ -1,6 +1,6 @@
 /**
  * An answer needs its question: a command that changes or removes the question of an open draft
- * also ends that draft as stopped. A model call is a draft too, and gets its record (effects.ts).
+ * also ends that draft as stopped. A model call is a draft too, and gets its record (effects-on-calls.ts).
  *
  * The question is taken from the log as it was when the draft was opened. It is the user's newest
  * messages in a row, and the tool results that the model has yet to answer:

@@ -1,28 +1,14 @@
-/** Which part of the log a summary covers, which it is to cover next, and which edits withdraw it. */
-import { countOf, forEachSeq, gaps } from '../../base/seq-ranges.ts';
-import {
-  CALIBRATION_ONE,
-  countedBudget,
-  cutTarget,
-  triggerTokens,
-  usedTokens,
-} from '../records/budget.ts';
+/** Which part of the log a summary covers, how large it may be, and which edits withdraw it. */
+import { gaps } from '../../base/seq-ranges.ts';
+import { CALIBRATION_ONE, cutTarget } from '../records/budget.ts';
 import type { ContextConfig } from '../records/context-record.ts';
 import { Removals } from '../records/past-messages.ts';
 import { isBefore, positionOf, summaryKey } from '../records/summary.ts';
 import type { Position, ShownSummary } from '../records/summary.ts';
-import { Cuts, decodeCompaction, isEdit, windowNow } from '../records/window-history.ts';
+import { Cuts, decodeCompaction, isEdit } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
-import {
-  inWindow,
-  logRanges,
-  replacementPlaces,
-  withReduced,
-  type WindowState,
-} from '../records/window-state.ts';
-import { findFirstMessages } from './first-messages.ts';
-import { fitUnits } from './fit-window.ts';
-import { isQuestion, stepStarts } from './floor.ts';
+import { inWindow, logRanges, type WindowState } from '../records/window-state.ts';
+import { stepStarts } from './floor.ts';
 import { RowSource } from './window-items.ts';
 import type { Target } from '../records/outcome.ts';
 
@@ -61,7 +47,7 @@ export function hasWholeReplacement(window: WindowState): boolean {
   return replacementVersion > 0 && replacementFirst + replacementExcluded.length === 0;
 }
 
-function shownEnd({ rows, context, header }: Summarised): Position {
+export function shownEnd({ rows, context, header }: Summarised): Position {
   const { window, leadingSeq, lastSeq } = header;
   if (window.summary !== undefined) return window.summary.end;
   const stored =
@@ -74,7 +60,7 @@ function shownEnd({ rows, context, header }: Summarised): Position {
 }
 
 /** The position after the last current message or step that `window` lacks; at least `from`. */
-function leftEnd(
+export function leftEnd(
   { rows, context, header }: Summarised,
   window: WindowState,
   from: Position,
@@ -92,91 +78,6 @@ function leftEnd(
     if (row !== null && isBefore(end, after)) end = after;
   }
   return end;
-}
-
-export function isBehind(target: Summarised): boolean {
-  if (!takesSummaries(target.config)) return false;
-  const from = shownEnd(target);
-  return isBefore(from, leftEnd(target, target.header.window, from));
-}
-
-/**
- * Counted tokens to which a summary that is made now should let the window shrink; null if it is
- * too early. The window grows until its cut, and then has about the size that `last_n` would leave.
- */
-export function aheadTokens({
-  config,
-  header,
-}: Omit<Summarised, 'rows' | 'context'>): number | null {
-  if (config.policy.strategy !== 'summary' || header.summary?.next?.isReady === true) return null;
-  const [trigger, { tokens: target }] = [triggerTokens(config, header), cutTarget(config, header)];
-  const { tokens, summary } = header.window;
-  const lead = Math.min((trigger - target) / 2, target / 4);
-  // With `cache`, the cut may come at any size above the target, which it promises to keep.
-  if (config.policy.savings?.cache != null) {
-    return tokens <= Math.min(trigger - lead, target + 3 * lead) ? null : target;
-  }
-  if (tokens <= trigger - lead) return null;
-  const firstSummary = summary === undefined ? summaryTokensMax({ config, header }) / 2 : 0;
-  return target - Math.max(0, trigger - tokens) - firstSummary;
-}
-
-/**
- * The part of the log that is due for a summary; null if there is none. It is empty if only the
- * waiting text has to enter the window. `keepRatio`: share of the budget that `manual` keeps.
- */
-export function dueRange(target: Summarised, keepRatio: number): [Position, Position] | null {
-  const { header, config } = target;
-  const from = coveredEnd(target);
-  const isOver =
-    config.policy.strategy === 'manual' && header.window.tokens > triggerTokens(config, header);
-  const kept = isOver
-    ? pinnedTokens(target) + countedBudget(config.tokenBudget * keepRatio, header)
-    : aheadTokens(target);
-  const owed = leftEnd(target, header.window, from);
-  const to = kept === null ? owed : leftEnd(target, windowWithin(target, kept, from), owed);
-  const isWaiting = header.summary?.next != null && (isOver || header.summary.isBehind);
-  return isBefore(from, to) || isWaiting ? [from, to] : null;
-}
-
-function pinnedTokens({ rows, context, header, config }: Summarised): number {
-  const { window, leadingSeq } = header;
-  const { policy, tokenBudget: budget } = config;
-  const source = new RowSource(rows, context);
-  const places = replacementPlaces(window);
-  forEachSeq(logRanges(window, leadingSeq), (seq) => places.push(seq));
-  const first = findFirstMessages(source, { ...header, policy, budget, cost: header });
-  return places.reduce((sum, place) => sum + (source.message(place)?.tokens ?? 0), first.tokens);
-}
-
-/** The messages that stay if the window shrinks to `tokens`. */
-function windowWithin(target: Summarised, tokens: number, from: Position): WindowState {
-  const { rows, context, header, config } = target;
-  const view = windowNow(rows, context);
-  if (view === null) return header.window;
-  const budgetTokens = usedTokens(Math.max(1, Math.floor(tokens)), header);
-  const query = { budgetTokens, full: false, firstBudget: config.tokenBudget, withoutRecall: true };
-  const { units } = fitUnits(rows, context, view, query);
-  const { turnStart } = units;
-  const kept = units.items.filter((item) => item.place > 0 && units.keeps(item));
-  const only = (firstSeq: number) => ({
-    ...withReduced(header.window, []),
-    firstSeq,
-    pinned: [],
-    excluded: [],
-  });
-  const reduced = kept.map(({ place, stepsLeft }) => ({
-    seq: place,
-    stepsLeft,
-    resultTokensMax: 0,
-  }));
-  const fitted = { ...only(header.lastSeq + 1), pinned: kept.map(({ place }) => place), reduced };
-  // The newest turn loses steps only once all turns before it are covered.
-  if (countOf(new Removals(rows, context).current(from.seq, turnStart)) === 0) return fitted;
-  const { seq } = leftEnd(target, fitted, from);
-  if (seq >= turnStart) return only(turnStart);
-  if (config.policy.strategy !== 'manual') return fitted;
-  return only(kept.find(({ place, row }) => place >= seq && isQuestion(row))?.place ?? turnStart);
 }
 
 /** The first position that a cut has changed; null if it changed nothing that a summary reads. */

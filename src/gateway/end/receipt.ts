@@ -6,7 +6,7 @@ import type { Unsummarised } from '../../messages/unsummarised.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
-import type { SearchState } from '../omit/search.ts';
+import type { SearchState } from '../omit/find-refused.ts';
 import type { Answer } from '../protocols/protocol.ts';
 
 const RECEIPT = 'fastpaca_answer';

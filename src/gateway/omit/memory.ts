@@ -1,7 +1,7 @@
 /** Per-node caches of refusals, for calls that stored no receipt or have not read one yet. */
 import { hash } from 'node:crypto';
 import { LruCache } from '../../base/lru-cache.ts';
-import { sumsIn, type SearchState } from './search.ts';
+import { sumsIn, type SearchState } from './find-refused.ts';
 
 const SCOPES_MAX = 10_000;
 const QUESTIONS_MAX = 10_000;

@@ -31,7 +31,7 @@ import {
   sumsIn,
   type SearchState,
   type Suspect,
-} from './search.ts';
+} from './find-refused.ts';
 
 /** Checksums in one receipt. A larger state is not stored, and the next call repeats the search. */
 const SUMS_MAX = 4096;

@@ -11,7 +11,7 @@ import {
 import { chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
-import { ChatAccumulator } from './chat-stream.ts';
+import { ChatAccumulator } from './chat-stream-accumulator.ts';
 import { withKnownCalls } from './messages-cuts.ts';
 import { openai } from './openai.ts';
 import type { Protocol } from './protocol.ts';

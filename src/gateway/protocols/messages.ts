@@ -11,7 +11,7 @@ import {
   withNotesPlaced,
   withFreshThinking,
 } from './messages-cuts.ts';
-import { eventOf, eventsOf, MessageAccumulator } from './messages-stream.ts';
+import { eventOf, eventsOf, MessageAccumulator } from './messages-stream-accumulator.ts';
 import { openai } from './openai.ts';
 import type { Protocol, Window } from './protocol.ts';
 import { windowMessages } from './window-messages.ts';

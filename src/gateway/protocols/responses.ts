@@ -16,7 +16,7 @@ import {
 import { isAbridged } from '../plan/item-references.ts';
 import { openai } from './openai.ts';
 import type { Protocol, RequestState } from './protocol.ts';
-import { ResponseAccumulator, withOwn } from './responses-stream.ts';
+import { ResponseAccumulator, withOwn } from './responses-stream-accumulator.ts';
 import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { windowMessages } from './window-messages.ts';
 

@@ -7,7 +7,7 @@ import { hasTerms } from '../../ranking/index.ts';
 import type { AskedScope } from '../../search/index.ts';
 import type { Ledger } from '../ledger-record.ts';
 import type { Embedder } from './embedder.ts';
-import { ledgerOf } from './ledgers.ts';
+import { ledgerOf } from './may-embed.ts';
 
 /** For the model and Postgres together. */
 export const QUESTION_MS = 1000;

@@ -10,7 +10,7 @@ import type { EmbeddedPiece } from '../../ranking/index.ts';
 import { decodeLines, NO_CLIENT } from '../../reads/index.ts';
 import type { ContextService } from '../../service/index.ts';
 import type { Ledger } from '../ledger-record.ts';
-import { ledgerOf } from './ledgers.ts';
+import { ledgerOf } from './may-embed.ts';
 
 /**
  * Bounds of a call, unless one message has more. OpenAI takes 2,048 texts and 300,000 tokens, but a

@@ -19,7 +19,7 @@ import {
   personTerm,
   retainedFields,
 } from '../../../src/contexts/index.ts';
-import { screen } from '../../../src/replication/screen.ts';
+import { screen } from '../../../src/replication/keep-out-of-log.ts';
 import * as made from '../../support/contexts-fixture.ts';
 import { assistant, codeOf, system, textOf, user } from '../../support/contexts-fixture.ts';
 import {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeCommand, type Command } from '../../../src/contexts/index.ts';
-import { screen } from '../../../src/replication/screen.ts';
+import { screen } from '../../../src/replication/keep-out-of-log.ts';
 import {
   append,
   codeOf,

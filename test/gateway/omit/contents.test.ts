@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NOTHING_REFUSED, OmissionSearch } from '../../../src/gateway/omit/search.ts';
+import { NOTHING_REFUSED, OmissionSearch } from '../../../src/gateway/omit/find-refused.ts';
 import { contentsOf, without } from '../../../src/gateway/protocols/contents.ts';
 import { joinMessages, splitMessages } from '../../../src/ingest/model-messages.ts';
 import { contentRefusalIn } from '../../../src/models/content-refusal.ts';

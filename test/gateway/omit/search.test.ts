@@ -6,7 +6,7 @@ import {
   OmissionSearch,
   type SearchState,
   type Suspect,
-} from '../../../src/gateway/omit/search.ts';
+} from '../../../src/gateway/omit/find-refused.ts';
 import type { ContentRefusal } from '../../../src/models/index.ts';
 
 /** `f` is a text of a question that has failed before. */

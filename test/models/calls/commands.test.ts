@@ -17,7 +17,7 @@ import {
   type TurnChanges,
   type Usage,
 } from '../../../src/contexts/index.ts';
-import { screen } from '../../../src/replication/screen.ts';
+import { screen } from '../../../src/replication/keep-out-of-log.ts';
 import { edit } from '../../contexts/models/edits.ts';
 import {
   append,

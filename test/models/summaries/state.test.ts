@@ -5,7 +5,7 @@ import { NO_DIALECT } from '../../../src/messages/dialects.ts';
 import { encodeCommand, LIFE_FORMAT } from '../../../src/contexts/index.ts';
 import { isWholeWindow, projectView, windowAt, windowNow } from '../../../src/contexts/index.ts';
 import type { Command, NewMessage, Policy, Projection } from '../../../src/contexts/index.ts';
-import { screen } from '../../../src/replication/screen.ts';
+import { screen } from '../../../src/replication/keep-out-of-log.ts';
 import { RenderCache } from '../../../src/reads/render-cache.ts';
 import { pieceAnswer, type Piece } from '../../../src/reads/summary-piece.ts';
 import { checkSums, edit, erase, patch, fork, rewind } from '../../contexts/models/edits.ts';

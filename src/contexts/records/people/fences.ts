@@ -4,7 +4,7 @@
  * hash of the person or of each part of the filter. A fence refuses the earlier writes that have all
  * its hashes. The erasure sets it in two rounds, and then looks for contexts once more:
  *
- *   after round 1   the leader keeps late writes out of the log (src/replication/screen.ts). Those
+ *   after round 1   the leader keeps late writes out of the log (src/replication/keep-out-of-log.ts). Those
  *                   that it had let in before are applied, so the last look finds and erases them.
  *   after round 2   apply refuses them too, in case a new leader has not applied round 1 yet.
  */

@@ -9,7 +9,7 @@ import { validate } from '../base/validation.ts';
 import { messageOf, StartError } from '../base/errors.ts';
 import { coversPattern, RIGHTS } from '../base/rights.ts';
 import { ALL_CONTEXTS, asList, checkPatterns, CONTEXTS, type Grant } from './grant.ts';
-import { isForClient, isForPerson } from './persons.ts';
+import { isForClient, isForPerson } from './person-or-machine.ts';
 
 /** Fixed texts at even places, and between them the names of claims. */
 type Template = readonly string[];
