@@ -38,7 +38,7 @@ export interface TrimNode {
   readonly trimmed: { inc(count: number): void };
 }
 
-/** The marks of a context after a flush. */
+/** The watermarks of a context after a flush. */
 interface Flushed {
   readonly ack: ArchiveAck;
   readonly written: Written;
@@ -80,7 +80,7 @@ export class Trims {
     const queue: GroupQueue = this.#queues.get(writer) ?? { flushes: [], newest: new Map() };
     this.#queues.set(writer, queue);
     if (queue.flushes.length >= QUEUED_MAX) return;
-    const flushed = { ack: marksOf(context, header), written: writer.written() };
+    const flushed = { ack: watermarksOf(context, header), written: writer.written() };
     queue.flushes.push(flushed);
     queue.newest.set(context, flushed);
   }
@@ -175,7 +175,7 @@ export class Trims {
     return hasAdvanced && trim.rows > 0;
   }
 
-  /** The marks for one command. They let it trim only what is counted, whatever is applied before it. */
+  /** The watermarks for one command. They let it trim only what is counted, whatever is applied before it. */
   #nextStep({ acks }: Trim): ArchiveAck[] {
     const step: ArchiveAck[] = [];
     let left = TRIM_ROWS_MAX;
@@ -230,7 +230,7 @@ function takeBatch(waiting: Trim[]): Trim[] {
   return waiting.splice(0);
 }
 
-function marksOf(context: string, header: ContextHeader): ArchiveAck {
+function watermarksOf(context: string, header: ContextHeader): ArchiveAck {
   const { archivedSeq: upto, archivedVersion: version, restored } = header;
   const life = restored && { incarnation: restored.incarnation };
   return { context, upto, version, configRevision: 0, ...life };

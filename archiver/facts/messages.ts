@@ -12,7 +12,7 @@ import {
 } from '../../src/messages/tool-parts.ts';
 import { JOBS, slices } from '../../src/base/time-slices.ts';
 import {
-  COPY_MARK,
+  COPY_FIELD,
   decodeMessageHead,
   isForkedMessage,
   rowLinks,
@@ -75,7 +75,7 @@ export async function messageFacts<Message extends SourceMessage>(
     const body = asObject(parseOr(textOf(message.body), null));
     const head = decodeMessageHead(message.rowHead);
     const isForked = origin !== undefined && head !== null && isForkedMessage(origin, seq, head);
-    const isCopy = isForked || asObject(body['metadata'])[COPY_MARK] === true;
+    const isCopy = isForked || asObject(body['metadata'])[COPY_FIELD] === true;
     facts.push({ message, isCopy, tools: toolRows(body, head === null ? [] : rowLinks(head)) });
   }
   return facts;

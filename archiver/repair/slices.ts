@@ -22,23 +22,23 @@ import { callsFrom, withPrices, type CallPrices } from '../model-calls.ts';
 const SLICE = { messages: 256, cuts: 256, bytes: 4 * 1024 * 1024 };
 
 /** The next message, cut and call. */
-export interface Position {
+export interface SliceBound {
   readonly seq: number;
   readonly cut: number;
   readonly call: number;
 }
 
-export const START: Position = { seq: 1, cut: 1, call: 0 };
+export const START: SliceBound = { seq: 1, cut: 1, call: 0 };
 
 interface SliceQuery {
-  readonly from: Position;
+  readonly from: SliceBound;
   readonly node: Pick<ArchiveNode, 'renderMessage' | 'renderPolicy'>;
   readonly prices: CallPrices;
 }
 
 interface RepairSlice {
   readonly slice: ContextSlice;
-  readonly end: Position;
+  readonly end: SliceBound;
   readonly isLast: boolean;
 }
 

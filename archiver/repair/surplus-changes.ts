@@ -89,7 +89,7 @@ export async function compare(
   const { context } = summary;
   const header = node.rowsOf(context).header(context);
   if (header === undefined || isErasedAnyway(summary, header)) return null;
-  const own = { db, node, context, header, ...archivedMarks(header) };
+  const own = { db, node, context, header, ...archivedWatermarks(header) };
   return { ...own, isForeign: !isVisible(header) || (await isOtherLife(own, summary.createdAt)) };
 }
 
@@ -114,7 +114,7 @@ function isErasedAnyway({ incarnation, status }: Summary, header: ContextHeader)
 }
 
 /** A repair may have lowered the marks of a cold context, of which the archive had everything. */
-function archivedMarks(header: ContextHeader): Pick<Compared, 'seq' | 'version'> {
+function archivedWatermarks(header: ContextHeader): Pick<Compared, 'seq' | 'version'> {
   if (isCold(header)) return { seq: header.lastSeq, version: header.version };
   return { seq: Math.max(header.archivedSeq, header.trimmedSeq), version: header.archivedVersion };
 }

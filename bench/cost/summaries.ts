@@ -4,7 +4,7 @@ import { Summariser, type SummariserOptions } from '../../src/models/summaries/s
 import type { Piece } from '../../src/reads/index.ts';
 import type { Summaries } from '../../src/service/index.ts';
 import { pieceAnswer } from '../../src/reads/summary-piece.ts';
-import { densityOf, withMark } from '../../src/reads/summary-prompt.ts';
+import { densityOf, withHeading } from '../../src/reads/summary-prompt.ts';
 import type { MemoryRows } from '../../test/support/contexts-fixture.ts';
 import { message } from '../chats.ts';
 
@@ -30,7 +30,7 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
     { range, summaryTokens }: Pick<Piece, 'range' | 'summaryTokens'>,
     text: string | null,
   ): boolean => {
-    const summary = text === null ? null : said(withMark(text, summaryTokens));
+    const summary = text === null ? null : said(withHeading(text, summaryTokens));
     const { reply } = rows.run({ type: 'summarise', context, ...range, message: summary }, stampMs);
     if (reply.ok && reply.type === 'summarise' && reply.isStored) return true;
     throw new Error(`a summary was not stored: ${JSON.stringify(reply)}`);

@@ -131,9 +131,9 @@ export class TrailFile {
   }
 }
 
-function readAt(fd: number, position: number, length: number): Buffer {
+function readAt(fd: number, offset: number, length: number): Buffer {
   const bytes = Buffer.alloc(length);
-  return bytes.subarray(0, fs.readSync(fd, bytes, 0, length, position));
+  return bytes.subarray(0, fs.readSync(fd, bytes, 0, length, offset));
 }
 
 /** 0 unless it is a whole, chained line of this node. Nodes on one machine may share a file. */

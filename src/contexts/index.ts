@@ -7,7 +7,7 @@ export { isChange, withChangeIndex } from './commands/feed-events.ts';
 export { ROOT_FIELD } from './commands/purge.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';
-export type { CostPosition, CostsQuery } from './window/costs.ts';
+export type { CostCursor, CostsQuery } from './window/costs.ts';
 export { ERASED_AT_ONCE } from './commands/people/erase-person.ts';
 export { authoredPage, othersPage, type AuthoredCursor, type AuthoredQuery } from './window/authored.ts';
 export { callIdsOf } from './commands/erase-messages.ts';

@@ -26,7 +26,7 @@ interface PairRule {
   /** Fields that may hold the id, `a.b` for one inside `a`. The first non-empty string counts. */
   readonly ids: readonly string[];
   /** Without an id, only this field shows that the part is what its type says. */
-  readonly mark?: string;
+  readonly requiredPath?: string;
   /** An empty value of this field hides the other ids, because the result repeats it. */
   readonly repeated?: string;
 }
@@ -43,8 +43,8 @@ const APPROVED = ['approval_request_id', 'providerData.approval_request_id'];
 /** Rules by part type. */
 export const PAIR_RULES: ReadonlyMap<string, PairRule> = new Map([
   // OpenAI chat, Mistral, Cohere, LiteLLM: entries of `tool_calls` sent as parts.
-  ['function', { ...call('id'), mark: 'function.arguments' }],
-  ['custom', { ...call('id'), mark: 'custom.input' }],
+  ['function', { ...call('id'), requiredPath: 'function.arguments' }],
+  ['custom', { ...call('id'), requiredPath: 'custom.input' }],
   // OpenAI Responses and Agents SDKs, beside SUFFIX_RULES; Google's interactions have no call_id.
   ['function_call', { ...call('call_id', 'callId', 'id'), repeated: 'call_id' }],
   // The reference puts the call's id into `id`, the guide into `call_id`.
@@ -196,11 +196,12 @@ function uiRole({ state, output, errorText }: JsonObject): PartRole {
 
 /** `otherwise`: the id of a part that has none. By default, an empty id becomes NO_ID. */
 function paired(part: JsonObject, rule: PairRule, otherwise?: string): ToolRole {
-  const { role, ids, mark, repeated } = rule;
+  const { role, ids, requiredPath, repeated } = rule;
   if (repeated !== undefined && part[repeated] === '') return { role, callId: NO_ID };
   const values = ids.map((field) => valueAt(part, field));
   const given = values.find((id): id is string => typeof id === 'string' && id !== '');
-  const isMeant = mark === undefined ? values.includes('') : valueAt(part, mark) !== undefined;
+  const isMeant =
+    requiredPath === undefined ? values.includes('') : valueAt(part, requiredPath) !== undefined;
   const id = given ?? otherwise ?? (isMeant ? NO_ID : '');
   return id === '' ? NONE : { role, callId: id.length <= CALL_ID_UNITS_MAX ? id : shortened(id) };
 }

@@ -25,7 +25,7 @@ export {
   restOf,
   UNPRICED_MODELS_MAX,
   type Part,
-  type RowPosition,
+  type RowCursor,
   type RowsQuery,
   type Sum,
   Sums,

@@ -160,7 +160,7 @@ export class Prices {
   #packageMicros(rates: Rates, units: Units): number | null {
     // It warns of units that it does not know.
     const counts = { ...units };
-    for (const mark of [HAS_EXTRAS, TIER, UNLISTED, UNFINISHED]) delete counts[mark];
+    for (const flag of [HAS_EXTRAS, TIER, UNLISTED, UNFINISHED]) delete counts[flag];
     const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];
     const provider = { id: '', name: '', api_pattern: '', models };
     try {

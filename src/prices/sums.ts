@@ -50,12 +50,12 @@ export interface Row extends Sum {
   readonly key: string | null;
 }
 
-export type RowPosition = Pick<Row, 'key' | 'nanos' | 'input'>;
+export type RowCursor = Pick<Row, 'key' | 'nanos' | 'input'>;
 
 export interface RowsQuery {
   /** `day`, `model`, `context` or `metadata.KEY`. */
   readonly by: string;
-  readonly after: RowPosition | null;
+  readonly after: RowCursor | null;
   readonly limit: number;
 }
 
@@ -198,11 +198,11 @@ export function restOf(whole: Sum, part: Sum): Sum {
   return rest;
 }
 
-function compareKeys(a: RowPosition, b: RowPosition): number {
+function compareKeys(a: RowCursor, b: RowCursor): number {
   if (a.key === null || b.key === null) return Number(a.key === null) - Number(b.key === null);
   return compareIds(a.key, b.key);
 }
 
-function compareCosts(a: RowPosition, b: RowPosition): number {
+function compareCosts(a: RowCursor, b: RowCursor): number {
   return b.nanos - a.nanos || b.input - a.input || compareKeys(a, b);
 }

@@ -4,12 +4,12 @@
  * To add a provider: write its file (turns of conversation.ts in, JSON messages out; openai.ts is the shortest example)
  * and add it to the table FORMATS in provider-formats.ts. The API, its schema and the tests take the names from that table.
  */
-export { marksFor, promptCacheKey, turnEndMarks } from './cache-marks.ts';
-export type { CacheTtl, MarkRequest, Marks, UnmarkedWindow } from './cache-marks.ts';
+export { breakpointsFor, promptCacheKey, turnEndBreakpoints } from './cache-breakpoints.ts';
+export type { CacheTtl, BreakpointRequest, Breakpoints, PlainWindow } from './cache-breakpoints.ts';
 export { isEmptyText, isItem, isShownAsJson, itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
 export type { ItemMessage } from './items.ts';
 export { OPENING } from './conversation.ts';
-export { forkMarker } from './fork-marks.ts';
+export { forkTagger } from './fork-tags.ts';
 export { OMISSIONS } from './omissions.ts';
 export { Prompts } from './prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';

@@ -5,7 +5,7 @@
 import type { Speaker } from '../messages/roles.ts';
 import {
   isReasoning,
-  marksOf,
+  tagsOf,
   wasEdited,
   type MessageRow,
   type PartInfo,
@@ -25,7 +25,7 @@ export class Origins {
   beginMessage(seq: number, first: PartInfo | undefined): boolean {
     const isNext =
       (seq === 0 || (seq === this.#seq + 1 && (seq > 1 || this.#number === 0))) &&
-      !marksOf(first?.kind ?? '').followsGap;
+      !tagsOf(first?.kind ?? '').followsGap;
     this.#seq = seq;
     if (!isNext) this.skip();
     return isNext;

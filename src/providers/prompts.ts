@@ -9,7 +9,7 @@ import {
   WindowChanges,
   formerAt,
   isReasoning,
-  marksOf,
+  tagsOf,
   rowLinks,
   rowParts,
   type MessageRow,
@@ -99,7 +99,7 @@ export class Prompts {
   /** Null if no window of this context was the request. */
   #promptOf(seq: number, row: MessageRow, kind: string): Prompt | null {
     const unbounded = { budgetTokens: null, full: false, tokensMax: Number.POSITIVE_INFINITY };
-    const { prompt, copy } = marksOf(kind);
+    const { prompt, copy } = tagsOf(kind);
     if (prompt !== null)
       return prompt < 0 || copy !== copyName(this.read.context)
         ? null
@@ -142,7 +142,7 @@ export class Prompts {
   }
 }
 
-/** See PartMarks.copy. */
+/** See PartTags.copy. */
 export function copyName(context: string): string {
   return hash('sha1', context, 'base64').slice(0, 6);
 }

@@ -4,7 +4,7 @@
  */
 import {
   decodeCompaction,
-  marksOf,
+  tagsOf,
   rowParts,
   type MessageRow,
   type WindowRead,
@@ -27,7 +27,7 @@ export class Opening {
     this.#isLeading = read !== undefined && seq <= read.view.leadingSeq;
     if (!this.#isOpen || seq === 0) return;
     const hasGap = seq !== this.#seq + 1 && read !== undefined && !mayOpen(seq, read);
-    this.#isOpen = !hasGap && !marksOf(rowParts(row)[0]?.kind ?? '').followsGap;
+    this.#isOpen = !hasGap && !tagsOf(rowParts(row)[0]?.kind ?? '').followsGap;
     this.#seq = seq;
   }
 

@@ -1,5 +1,5 @@
 /**
- * The pieces of one recall by position: messages, or stretches of long ones. Their bytes lie outside
+ * The pieces of one recall by index: messages, or stretches of long ones. Their bytes lie outside
  * the heap, and a piece without a match is only a number. So the garbage collector, whose threads
  * compete with appends, has little to copy.
  */
@@ -70,12 +70,12 @@ interface Source {
   readonly bytes: Buffer;
   /** For each piece, where its line starts. */
   readonly offsets: number[];
-  /** By position in the slice. */
+  /** By index in the slice. */
   readonly matches: Map<number, Matches>;
   readonly nearness: Map<number, number>;
   /** By their offset. */
   readonly lines: Map<number, Line>;
-  /** Position of the first piece. */
+  /** Index of the first piece. */
   start: number;
 }
 
@@ -90,15 +90,15 @@ interface Line {
 }
 
 export class Corpus {
-  /** By position, ascending. */
+  /** By index, ascending. */
   readonly matches = new Map<number, Matches>();
-  /** Of the pieces that are near the question's meaning, by position. */
+  /** Of the pieces that are near the question's meaning, by index. */
   readonly nearness = new Map<number, number>();
   readonly searched = { contexts: 0, complete: true };
   readonly #terms: Terms;
   readonly #read: MessageReader;
   readonly #stopAt: number;
-  /** By position. Null is the gap after a context. */
+  /** By index. Null is the gap after a context. */
   readonly #sources: (Source | null)[] = [];
   /** By their parts. Most contexts of a scope begin with the same one. */
   readonly #systemPrompts = new Map<string, Found>();
@@ -133,7 +133,7 @@ export class Corpus {
     return corpus;
   }
 
-  /** After the last position. */
+  /** After the last index. */
   get end(): number {
     return this.#sources.length;
   }
@@ -190,7 +190,7 @@ export class Corpus {
     return source;
   }
 
-  /** For the last message so far, whose pieces begin at `first`. Each then has a position, as after a match. */
+  /** For the last message so far, whose pieces begin at `first`. Each then has an index, as after a match. */
   #addNear(source: Source, first: number, near: readonly NearPiece[]): void {
     const offset = source.offsets[first] ?? 0;
     const text = lineAt(source.bytes, offset);

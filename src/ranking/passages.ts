@@ -74,7 +74,7 @@ export function recallAnswer(search: Search, budget: Budget): string {
       tokens: budget.count(JSON.stringify(passageOf(spans, score, terms))) + 1,
     };
   };
-  /** By the position of their best piece. */
+  /** By the index of their best piece. */
   const passages = new Map<number, Passage>();
   let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched, ...meaning }));
   let misfits = 0;

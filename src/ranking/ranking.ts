@@ -27,7 +27,7 @@ const MEANING = { weight: 0.375, base: 0.2, nearnessMax: 8, nearby: 0.2 };
 const EXACT = { best: 3, textsMax: 5 };
 
 export interface Hit {
-  /** Neighbours have consecutive positions. */
+  /** Neighbours have consecutive indexes. */
   readonly at: number;
   readonly score: number;
   readonly span: Span;
@@ -99,7 +99,7 @@ function around(at: number): number[] {
   return [at - 1, at, at + 1];
 }
 
-/** The weight of each position whose matches count, and for each term the texts that have it. */
+/** The weight of each index whose matches count, and for each term the texts that have it. */
 function weightsOf(corpus: Corpus, terms: number) {
   const weights = new Map<number, number>();
   const textCounts = Array.from({ length: terms }, () => 0);
@@ -180,9 +180,9 @@ function* hitsOf(
 }
 
 /** Those in the window last. Ties go by id, so that the order of reading does not show. */
-function newestFirst(corpus: Corpus, positions: readonly number[]): readonly number[] {
-  if (positions.length === 1) return positions;
-  return positions
+function newestFirst(corpus: Corpus, indexes: readonly number[]): readonly number[] {
+  if (indexes.length === 1) return indexes;
+  return indexes
     .map((at) => ({ at, line: corpus.lineOf(at) }))
     .toSorted(
       ({ line: a }, { line: b }) =>

@@ -11,7 +11,7 @@ import {
   renderResult,
   resultOf,
   type CallCost,
-  type CostPosition,
+  type CostCursor,
   type CostsQuery,
   type CostSum,
   type ModelCall,
@@ -26,7 +26,7 @@ export interface UnpricedCall {
   readonly model: string;
 }
 
-export function parseCostsCursor(cursor: string): CostPosition {
+export function parseCostsCursor(cursor: string): CostCursor {
   const match = /^(\d{1,15})-(\d{1,15})$/.exec(cursor);
   if (!match) throw invalid('cursor', 'cursor must be the next_cursor of an earlier answer.');
   return { version: Number(match[1]), skip: Number(match[2]) };

@@ -9,9 +9,9 @@ export {
   type Density,
   densityOf,
   lengthFor,
-  MARK_TOKENS,
+  HEADING_TOKENS,
   promptOf,
   SUMMARY_PREFIX,
   UNSPACED,
-  withMark,
+  withHeading,
 } from './summary-prompt.ts';

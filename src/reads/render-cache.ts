@@ -7,7 +7,7 @@ import { ANSWER_BYTES_MAX, inWindow, replacementPlaces, sameSelection, summaryPl
 import { firstWhere } from '../base/binary-search.ts';
 import { NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { ApiError } from '../base/errors.ts';
-import { marksFor, Prompts, ProviderWindow, shownRow, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
+import { breakpointsFor, Prompts, ProviderWindow, shownRow, type BreakpointRequest, type Breakpoints, type Provider, type PlainWindow } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow, type ReadResult } from '../queries/index.ts';
 
 /** Limit of one text: a few larger ones would evict all others. */
@@ -182,7 +182,7 @@ export class RenderedWindow {
   }
 
   /** Null: an element that was added changes settled messages, so the window must be rendered from its first element. */
-  text(request: MarkRequest | null = null): WindowText | null {
+  text(request: BreakpointRequest | null = null): WindowText | null {
     const taken = this.format.take();
     if (taken === null) return null;
     const { system, settled, open, changed } = taken;
@@ -196,11 +196,11 @@ export class RenderedWindow {
     if (settled.length > 0) this.openBytes = 0;
     const prefix = this.prefix.copy();
     for (const message of open.slice(0, -1)) prefix.update(message);
-    const marks = request === null ? { system, messages: UNCHANGED } : marksFor(this.unmarked(open), request);
+    const marks = request === null ? { system, messages: UNCHANGED } : breakpointsFor(this.unmarked(open), request);
     return { members: this.membersOf(open, marks), prefixHash: prefix.digest('hex'), overheadTokens: this.format.overheadTokens(this.settled.count + open.length), changed };
   }
 
-  private unmarked(open: readonly (Buffer | string)[]): UnmarkedWindow {
+  private unmarked(open: readonly (Buffer | string)[]): PlainWindow {
     const { system, settled } = this;
     return {
       system,
@@ -211,7 +211,7 @@ export class RenderedWindow {
   }
 
   /** Marked messages go between slices of the cached text, which never has marks. */
-  private membersOf(open: readonly (Buffer | string)[], { system, messages }: Marks): Uint8Array[] {
+  private membersOf(open: readonly (Buffer | string)[], { system, messages }: Breakpoints): Uint8Array[] {
     const names = this.format.members;
     const members: Uint8Array[] = [Buffer.from(`${system === null ? '' : `"${names.system}":${system},`}"${names.messages}":[`)];
     const push = (text: Uint8Array): void => {
@@ -233,7 +233,7 @@ export class RenderedWindow {
   }
 }
 
-const UNCHANGED: Marks['messages'] = new Map();
+const UNCHANGED: Breakpoints['messages'] = new Map();
 const COMMA = Buffer.from(',');
 const CLOSE = Buffer.from(']');
 
@@ -390,7 +390,7 @@ export class RenderCache {
   }
 
   /** The window of `view`, which leaves nothing out; null if it is too large to cache, or older than the cached one. Throws what reading rows throws. */
-  window(rows: Rows, id: string, view: WindowView, provider: Provider | null, marks: MarkRequest | null = null, dialect = NO_DIALECT): (WindowText & { readonly segments: readonly Segment[] }) | null {
+  window(rows: Rows, id: string, view: WindowView, provider: Provider | null, marks: BreakpointRequest | null = null, dialect = NO_DIALECT): (WindowText & { readonly segments: readonly Segment[] }) | null {
     const context = this.contextOf(id);
     const shape = dialect.keepsSpelling === true ? `${provider} as spelt` : provider;
     try {

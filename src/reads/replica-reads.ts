@@ -6,7 +6,7 @@ import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion,
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { forkMarker } from '../providers/index.ts';
+import { forkTagger } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
 import { openDrafts, renderDrafts } from './open-drafts.ts';
 import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
@@ -223,7 +223,7 @@ function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVer
 
 /** The next command of a fork. Throws ArchiveMiss, and ApiError message_not_found. */
 function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
-  const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkMarker(query.to));
+  const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkTagger(query.to));
   if ('ok' in command) throw replyError(source.id, command);
   return Buffer.from(encodeCommand(command, COMMAND_FORMAT_MIN));
 }

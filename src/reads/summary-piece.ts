@@ -14,7 +14,7 @@ import {
   LargeTexts,
   messageAt,
   NEXT_SUMMARY_ROW,
-  positionOf,
+  logPointAt,
   Removals,
   replacementPlaces,
   RoleKind,
@@ -25,14 +25,14 @@ import {
   takesSummaries,
   type MessageRow,
   type PieceRange,
-  type Position,
+  type LogPoint,
   type Summarised,
 } from '../contexts/index.ts';
 import { isThinking, transcriptOf, type TranscriptMessage } from '../providers/index.ts';
 import {
   DEFAULT_INSTRUCTIONS,
   SUMMARY_PREFIX,
-  withoutMark,
+  withoutHeading,
   type PieceTexts,
 } from './summary-prompt.ts';
 import { messageRow, renderMessage, storedRow, type PieceQuery } from '../queries/index.ts';
@@ -113,7 +113,7 @@ export function pieceAnswer(target: Summarised, query: PieceQuery): Buffer {
 /** A client's replacement may have any messages. Their day is that of the compaction. */
 function summaryText(earlier: readonly TranscriptMessage[]): string {
   const text = earlier.length === 1 ? (earlier[0]?.parts.map(partText).join('\n') ?? '') : '';
-  if (text.startsWith(SUMMARY_PREFIX)) return withoutMark(text);
+  if (text.startsWith(SUMMARY_PREFIX)) return withoutHeading(text);
   return transcriptOf(earlier.map(({ role, parts }) => ({ role, parts })));
 }
 
@@ -211,7 +211,7 @@ class PieceReader {
   }
 
   /** Returns where the piece ends. */
-  read(from: Position, end: Position): Position {
+  read(from: LogPoint, end: LogPoint): LogPoint {
     const { rows, context, header } = this.#target;
     const seqs: number[] = [];
     const last = end.part > 0 ? end.seq + 1 : end.seq;
@@ -223,27 +223,27 @@ class PieceReader {
       const row = messageAt(rows, context, seq, header.version);
       if (row === null) throw new Error(`message ${seq} of a summary's piece is missing`);
       if (row.linkCount === 0) unit = { seq, count: this.messages.length };
-      const start = seq === from.seq ? from : positionOf(seq);
+      const start = seq === from.seq ? from : logPointAt(seq);
       const parts = rowParts(row).slice(0, seq === end.seq ? end.part : undefined);
       const isFirst = this.messages.length === 0;
       const { next, tokens } = this.#fitting(parts, start);
       if (!isFirst && (next < parts.length || tokens > this.#tokensMax)) {
         if (unit.count > 0) this.messages.length = this.#taken.length = unit.count;
-        return positionOf(unit.count > 0 ? unit.seq : seq);
+        return logPointAt(unit.count > 0 ? unit.seq : seq);
       }
       if (next === start.part && next < parts.length) return this.#split(row, start, end);
       this.tokens = tokens;
       const kept = [...parts.keys()].slice(start.part, next);
       this.messages.push(this.parse(seq, row, kept));
       this.#taken.push({ seq, row, kept });
-      if (next < parts.length) return positionOf(seq, next);
+      if (next < parts.length) return logPointAt(seq, next);
     }
-    const after = positionOf((seqs.at(-1) ?? 0) + 1);
+    const after = logPointAt((seqs.at(-1) ?? 0) + 1);
     return seqs.length === MESSAGES_MAX && isBefore(after, end) ? after : end;
   }
 
   /** The index after the whole parts that fit from `start` on, and the piece's tokens with them. */
-  #fitting(parts: readonly { readonly tokens: number }[], start: Position) {
+  #fitting(parts: readonly { readonly tokens: number }[], start: LogPoint) {
     let next = start.part;
     let tokens = this.tokens + MESSAGE_TOKENS;
     for (const part of start.offset > 0 ? [] : parts.slice(next)) {
@@ -255,7 +255,7 @@ class PieceReader {
   }
 
   /** Takes a stretch of the text of one part. */
-  #split(row: MessageRow, { seq, part, offset }: Position, end: Position): Position {
+  #split(row: MessageRow, { seq, part, offset }: LogPoint, end: LogPoint): LogPoint {
     const message = this.parse(seq, row, [part]);
     const whole = message.parts.map(partText).join('');
     const parts = rowParts(row);
@@ -270,7 +270,7 @@ class PieceReader {
     // No transcript shows thinking, so its rest needs no further pieces.
     const hasRest = offset + text.length < whole.length && !message.parts.some(isThinking);
     if (hasRest) return { seq, part, offset: offset + text.length };
-    const after = part + 1 < parts.length ? positionOf(seq, part + 1) : positionOf(seq + 1);
+    const after = part + 1 < parts.length ? logPointAt(seq, part + 1) : logPointAt(seq + 1);
     return isBefore(after, end) ? after : end;
   }
 }

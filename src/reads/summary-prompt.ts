@@ -1,13 +1,13 @@
-/** The texts around a summary: the request to the model that writes it, and its mark in a window. */
+/** The texts around a summary: the request to the model that writes it, and its heading in a window. */
 import { quotedText } from '../messages/quoted-text.ts';
 
 /** Begins every summary in a window, also those of earlier releases. */
 export const SUMMARY_PREFIX = 'Summary of the conversation so far: ';
 const BACKGROUND = '(background, not a request)\n';
 /** Counted tokens of a summary's message without its text. */
-export const MARK_TOKENS = 20;
+export const HEADING_TOKENS = 20;
 /** A smaller summary has no room for BACKGROUND. */
-const MARKED_TOKENS_MIN = 2 * MARK_TOKENS;
+const FULL_HEADING_TOKENS_MIN = 2 * HEADING_TOKENS;
 /** Share of its room that a summary is asked to fill. Summaries are denser than the measured text. */
 const ASKED_SHARE = 0.65;
 /** Scripts that put no spaces between words. */
@@ -29,7 +29,7 @@ export const DEFAULT_INSTRUCTIONS = [
 ].join(' ');
 
 export interface PieceTexts {
-  /** The summary so far, without its mark. '' if there is none. */
+  /** The summary so far, without its heading. '' if there is none. */
   readonly summary: string;
   /** Of the new messages (providers/transcript.ts). */
   readonly transcript: string;
@@ -42,12 +42,14 @@ export interface Density {
   readonly charsPerToken: number;
 }
 
-export function withMark(text: string, tokensMax: number): string {
+export function withHeading(text: string, tokensMax: number): string {
   // A model may repeat the beginning that it was shown.
-  return SUMMARY_PREFIX + (tokensMax < MARKED_TOKENS_MIN ? '' : BACKGROUND) + withoutMark(text);
+  return (
+    SUMMARY_PREFIX + (tokensMax < FULL_HEADING_TOKENS_MIN ? '' : BACKGROUND) + withoutHeading(text)
+  );
 }
 
-export function withoutMark(text: string): string {
+export function withoutHeading(text: string): string {
   const rest = text.replace(SUMMARY_PREFIX, '');
   return rest.startsWith(BACKGROUND) ? rest.slice(BACKGROUND.length) : rest;
 }
@@ -63,7 +65,7 @@ export function densityOf(sample: string, tokens: number): Density {
 
 /** The length to ask for, so that the answer ends within `tokens`. */
 export function lengthFor(tokens: number, { unit, unitsPerToken }: Density): string {
-  const room = Math.max(tokens / 2, tokens - MARK_TOKENS);
+  const room = Math.max(tokens / 2, tokens - HEADING_TOKENS);
   return `${Math.max(3, Math.floor(room * unitsPerToken * ASKED_SHARE))} ${unit}`;
 }
 

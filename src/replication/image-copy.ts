@@ -18,7 +18,7 @@ type ReadPages = (names: readonly ImageName[], from: number) => Promise<readonly
 export class ImageReadAhead {
   readonly #names: readonly ImageName[];
   readonly #read: ReadPages;
-  #position = 0;
+  #index = 0;
   /** By context. */
   #fetched = new Map<string, StoredPage[]>();
 
@@ -29,7 +29,7 @@ export class ImageReadAhead {
 
   /** The manifest, then each page. Ends with null if the archive lacks one or has other bytes. */
   async *parts(name: ImageName): AsyncGenerator<Uint8Array | null> {
-    this.#position = this.#names.indexOf(name, this.#position);
+    this.#index = this.#names.indexOf(name, this.#index);
     const stored = (await this.#page(name, 0))?.manifest ?? null;
     const manifest = stored && decodeManifest(stored, name.digest);
     if (manifest === null) return yield null;
@@ -44,7 +44,7 @@ export class ImageReadAhead {
   async #page({ context }: ImageName, number: number): Promise<StoredPage | undefined> {
     const find = () => this.#fetched.get(context)?.find(({ page }) => page === number);
     if (find() === undefined) {
-      const ahead = this.#names.slice(this.#position, this.#position + AHEAD_IMAGES);
+      const ahead = this.#names.slice(this.#index, this.#index + AHEAD_IMAGES);
       this.#fetched = Map.groupBy(await this.#read(ahead, number), (page) => page.context);
     }
     return find();

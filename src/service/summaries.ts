@@ -27,7 +27,7 @@ import {
   densityOf,
   lengthFor,
   promptOf,
-  withMark,
+  withHeading,
   type Density,
 } from '../reads/index.ts';
 
@@ -112,7 +112,7 @@ export class Summaries {
 
   /** Counted tokens of `text` as the summary of the piece. `store` cuts off what exceeds its bound. */
   async count(id: string, piece: HeldPiece, text: string, client: ClientName): Promise<number> {
-    return (await this.#prepare(id, withMark(text, piece.summaryTokens), client)).message.tokens;
+    return (await this.#prepare(id, withHeading(text, piece.summaryTokens), client)).message.tokens;
   }
 
   /** False if the piece is out of date. */
@@ -155,7 +155,7 @@ export class Summaries {
     tokensMax: number,
     client: ClientName,
   ): Promise<NewMessage> {
-    const { message, config } = await this.#prepare(id, withMark(text, tokensMax), client);
+    const { message, config } = await this.#prepare(id, withHeading(text, tokensMax), client);
     const isBounded = config.policy.strategy === 'summary';
     if (!isBounded || message.tokens <= tokensMax || text.length <= 2) return message;
     const chars = Math.floor((text.length * tokensMax) / message.tokens) - 2;

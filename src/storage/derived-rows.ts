@@ -3,11 +3,11 @@
  * They are in no snapshot, backup or state hash, and can always be derived again.
  *
  *   x  group  key       derived row; its key is text that begins with a letter
- *   x  group  |  id     mark of a changed context
- *   x  group  ~         seal: the slot, applied index and state hash up to which changes are marked
+ *   x  group  |  id     flag of a changed context
+ *   x  group  ~         seal: the slot, applied index and state hash up to which changes are flagged
  *
- * A mark is written with the state that it tells of, and deleted with the rows derived from it. A
- * release that writes no marks leaves the seal behind, which voids the rows. After a crash they
+ * A flag is written with the state that it tells of, and deleted with the rows derived from it. A
+ * release that writes no flags leaves the seal behind, which voids the rows. After a crash they
  * may be ahead of the state, until the log has repeated its changes.
  */
 import type { GroupId } from '../../raft/types.ts';
@@ -19,7 +19,7 @@ import type { DurableWriter, RowSink } from './durable-writer.ts';
 import type { GroupChange, GroupStore } from './group-store.ts';
 
 const PREFIX_BYTES = 3;
-const MARK = '|';
+const DIRTY_FLAG = '|';
 const SEAL = '~';
 const SEAL_ROW = row(list(UINT));
 const NO_VALUE = new Uint8Array(0);
@@ -77,8 +77,8 @@ export class DerivedRows {
   readonly #store: GroupStore;
   readonly #slot: number;
   readonly #changed = new Set<string>();
-  /** Changed contexts that may lack a mark on disk. */
-  readonly #unmarked = new Set<string>();
+  /** Changed contexts that may lack a flag on disk. */
+  readonly #unflagged = new Set<string>();
   /** Contexts that have not changed since `take`. */
   readonly #taken = new Set<string>();
   #isDiscarded = false;
@@ -167,8 +167,8 @@ export class DerivedRows {
         else this.#put(sink, name, value);
       }
       for (const context of this.#taken) {
-        this.#unmarked.delete(context);
-        sink.del(keyOf(id, MARK + context));
+        this.#unflagged.delete(context);
+        sink.del(keyOf(id, DIRTY_FLAG + context));
       }
       this.seal(sink);
     });
@@ -179,28 +179,28 @@ export class DerivedRows {
   }
 
   noteChange(context: string): void {
-    // The batch in flight may delete the mark of a taken context.
+    // The batch in flight may delete the flag of a taken context.
     const wasTaken = this.#taken.delete(context);
     if (!wasTaken && this.#changed.has(context)) return;
     this.#changed.add(context);
-    this.#unmarked.add(context);
+    this.#unflagged.add(context);
   }
 
-  /** Adds the missing marks and the seal to a batch. */
+  /** Adds the missing flags and the seal to a batch. */
   seal(sink: RowSink): void {
-    for (const context of this.#unmarked) this.#put(sink, MARK + context, NO_VALUE);
-    this.#unmarked.clear();
+    for (const context of this.#unflagged) this.#put(sink, DIRTY_FLAG + context, NO_VALUE);
+    this.#unflagged.clear();
     this.#put(sink, SEAL, this.#sealValue());
   }
 
-  /** Reads the marks. Throws for damaged rows. */
+  /** Reads the flags. Throws for damaged rows. */
   async load(): Promise<void> {
     if (!equalBytes(this.get(SEAL) ?? NO_VALUE, this.#sealValue())) return this.discard();
-    const start = keyOf(this.#store.id, MARK);
+    const start = keyOf(this.#store.id, DIRTY_FLAG);
     for await (const pairs of readRange(this.#disk.db, start, endOf(start))) {
       for (const [key, value] of pairs) {
         this.#checked(key, value);
-        this.#changed.add(textOf(key, PREFIX_BYTES + MARK.length));
+        this.#changed.add(textOf(key, PREFIX_BYTES + DIRTY_FLAG.length));
       }
     }
   }
@@ -227,7 +227,7 @@ export class DerivedRows {
   }
 }
 
-/** The derived rows of all groups. A group has none, and marks nothing, before its first `reset`. */
+/** The derived rows of all groups. A group has none, and flags nothing, before its first `reset`. */
 export class DerivedStore {
   readonly #disk: Disk;
   readonly #stores: ReadonlyMap<GroupId, GroupStore>;

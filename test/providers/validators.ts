@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import fc from 'fast-check';
-import { marksFor } from '../../src/providers/index.ts';
+import { breakpointsFor } from '../../src/providers/index.ts';
 import { renderFor } from '../../src/providers/provider-formats.ts';
 import { MemoryRows } from '../support/contexts-fixture.ts';
 import { ROOT } from '../support/programs.ts';
@@ -36,7 +36,7 @@ export function* randomWindows(count: number, seed: number): Generator<Judged> {
         const marks =
           made % 2 === 0
             ? null
-            : marksFor(window, { provider, ttl: '1h', context: 'c', model: '' });
+            : breakpointsFor(window, { provider, ttl: '1h', context: 'c', model: '' });
         const request = requestOf({
           system: marks?.system ?? system,
           messages: messages.map((message, i) => marks?.messages.get(i) ?? message),

@@ -5,7 +5,7 @@ import type { JsonObject } from '../../../src/base/json.ts';
 import { idKey, itemKey, type ItemSums } from '../../../src/messages/item-keys.ts';
 import { keepSpelling } from '../../../src/messages/message-texts.ts';
 import { speakerNamed } from '../../../src/messages/roles.ts';
-import { markOf } from './own-requests.ts';
+import { requestNoteOf } from './own-requests.ts';
 
 const PAGE = 500;
 /** Beyond so many messages only the first page is read, which has the system prompt and the task. */
@@ -67,7 +67,7 @@ export class ItemLog {
     const plain = new Map(converted.map((message) => [nameOf(message), message.parts]));
     const items = stored.flatMap((one) => itemsOf(id, one, plain.get(nameOf(one)) ?? []));
     for (const message of stored) {
-      const held = markOf(message)?.request.held;
+      const held = requestNoteOf(message)?.request.held;
       if (typeof held === 'object') this.records.set(held.digest, held);
     }
     for (const item of converted.flatMap(({ parts }) => parts)) {

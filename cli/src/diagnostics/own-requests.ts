@@ -43,15 +43,17 @@ interface Page {
   readonly messages: readonly Message[];
 }
 
-type Marked = Pick<Message, 'metadata'>;
+type WithMetadata = Pick<Message, 'metadata'>;
 
-function receiptOf({ metadata }: Partial<Marked>) {
+function receiptOf({ metadata }: Partial<WithMetadata>) {
   const receipt = metadata?.['fastpaca_answer'];
   return isObject(receipt) ? receipt : null;
 }
 
 /** The mark on the last message of an answer, which has `count` messages. */
-export function markOf(message: Partial<Marked>): { request: OwnRequest; count: number } | null {
+export function requestNoteOf(
+  message: Partial<WithMetadata>,
+): { request: OwnRequest; count: number } | null {
   const { differs, held, leftOut, count } = receiptOf(message) ?? {};
   if (!isObject(differs)) return null;
   const { sent, kept } = differs;
@@ -73,16 +75,16 @@ function isHeld(held: unknown): held is SentChecksums {
 }
 
 /** For the first of `messages`, which follow each other in the log. */
-export function ownRequestOf(messages: readonly Marked[]): OwnRequest | null {
+export function ownRequestOf(messages: readonly WithMetadata[]): OwnRequest | null {
   const index = messages.findIndex((message) => receiptOf(message) !== null);
-  const mark = markOf(messages[index] ?? {});
-  return mark !== null && index < mark.count ? mark.request : null;
+  const requestNote = requestNoteOf(messages[index] ?? {});
+  return requestNote !== null && index < requestNote.count ? requestNote.request : null;
 }
 
 /** Whether the newest answer in the window was written from another request. */
 export function endsWithOwnRequest({ messages }: Window): boolean {
   const last = messages.findLast(({ role }) => speakerNamed(role) === 'assistant');
-  return markOf(last ?? {}) !== null;
+  return requestNoteOf(last ?? {}) !== null;
 }
 
 /** The answer that was stored directly after `version`; null if something else was. */
@@ -106,7 +108,7 @@ export async function loadNextAnswer(
   const [message] = run;
   if (message === undefined) return null;
   const last = run.find(receiptOf) ?? message;
-  const firstSeq = Math.min(message.seq, last.seq + 1 - (markOf(last)?.count ?? 1));
+  const firstSeq = Math.min(message.seq, last.seq + 1 - (requestNoteOf(last)?.count ?? 1));
   return { message, request: ownRequestOf(run), firstSeq };
 }
 

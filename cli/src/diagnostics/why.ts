@@ -19,7 +19,7 @@ import {
 } from './compactions.ts';
 import { RequestReader, type HeldMessages } from './held-messages.ts';
 import { isImported } from './imported.ts';
-import { ANSWER_MESSAGES_MAX, markOf, type OwnRequest } from './own-requests.ts';
+import { ANSWER_MESSAGES_MAX, requestNoteOf, type OwnRequest } from './own-requests.ts';
 import { isQuoted, meaningOf, type MeaningFields } from './recalled.ts';
 
 type Explanation = components['schemas']['Explanation'];
@@ -236,9 +236,9 @@ async function scan(
   // Former contents precede their message.
   for await (const message of messages) {
     const { seq, role, parts, inserted_at, version, replaced_at_version: until } = message;
-    const mark = markOf(message);
-    for (let back = 0; mark !== null && back < mark.count; back++) {
-      requests.set(seq - back, { ...mark.request, firstSeq: seq + 1 - mark.count });
+    const requestNote = requestNoteOf(message);
+    for (let back = 0; requestNote !== null && back < requestNote.count; back++) {
+      requests.set(seq - back, { ...requestNote.request, firstSeq: seq + 1 - requestNote.count });
     }
     if (seq > toSeq) continue;
     const since = previous?.seq === seq ? (previous.replaced_at_version ?? 0) : 0;

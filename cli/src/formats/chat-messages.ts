@@ -23,7 +23,7 @@ import {
   unpacked,
   type Json,
 } from './fields.ts';
-import { Refusal, type Entry, type Position, type Reading } from './format.ts';
+import { Refusal, type Entry, type Placement, type Reading } from './format.ts';
 import { noteMetadata } from './omissions.ts';
 import { callPart, filePart, isToolPart, OLDER_CALL } from './parts.ts';
 import { partsOfChat, readParts, textPart } from './parts.ts';
@@ -157,7 +157,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
     (name) => name !== plainName(reading.options.groupBy ?? ''),
   );
   const id = idOf(fields.take(fields.find(idFields, (value) => idOf(value) !== undefined)));
-  const position = readPosition(fields, reading);
+  const placement = readPlacement(fields, reading);
   const tokens =
     isVerbatim && typeof record['token_count'] === 'number'
       ? Number(fields.take('tokencount'))
@@ -179,7 +179,7 @@ export function readChatMessage(record: Json, reading: Reading): Entry {
     token_count: 'inserted_at' in record ? undefined : tokens,
   };
   const isExported = isVerbatim && 'inserted_at' in record;
-  return { ...position, message, isOwn: isExported, ...(isExported && { isExported }) };
+  return { ...placement, message, isOwn: isExported, ...(isExported && { isExported }) };
 }
 
 function isOnlyContent(parts: readonly Json[]): boolean {
@@ -213,7 +213,7 @@ export function knownRole(given: unknown): string | undefined {
   return ROLES.has(name) ? name : FOREIGN_ROLES.get(name);
 }
 
-export function readPosition(fields: Fields, reading: Reading): Position {
+export function readPlacement(fields: Fields, reading: Reading): Placement {
   const number = idOf(fields.first(...SEQ_FIELDS))?.trim() ?? '';
   return {
     time: timeIn(fields, reading),

@@ -15,7 +15,7 @@ export interface ForeignMessage {
 }
 
 /** The facts that give a message its place in a conversation. */
-export interface Position {
+export interface Placement {
   /** Milliseconds since 1970, with the fraction that the file has. */
   readonly time?: number | undefined;
   readonly seq?: number | undefined;
@@ -39,7 +39,7 @@ export interface RecordedUsage {
   readonly id?: string | undefined;
 }
 
-export interface Entry extends Position {
+export interface Entry extends Placement {
   /** Of the call that wrote the message. Without a message: of the answer before the entry. */
   readonly usage?: RecordedUsage | undefined;
   /** Null: a node that only connects others. */

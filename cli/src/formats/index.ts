@@ -31,7 +31,7 @@ export type {
   FieldMap,
   ForeignMessage,
   Piece,
-  Position,
+  Placement,
   ReadOptions,
 } from './format.ts';
 export { isMessage, readMessages } from './messages.ts';

@@ -2,7 +2,7 @@
 import { partType } from '../../../src/messages/part-types.ts';
 import { speakerNamed } from '../../../src/messages/roles.ts';
 import { isCall, readCall, readResult, withoutCopies } from './calls.ts';
-import { readPosition, readRole } from './chat-messages.ts';
+import { readPlacement, readRole } from './chat-messages.ts';
 import {
   answerIn,
   chatOf,
@@ -209,7 +209,7 @@ export class MappedRows implements Format {
     );
     const said = this.#messages(row, fields, reading);
     const undated = { ...reading, options: { dates: 'ignore' } } as const;
-    const position = readPosition(fields, time === undefined ? reading : undated);
+    const placement = readPlacement(fields, time === undefined ? reading : undated);
     const metadata = filtered(fields.rest(), isFilled);
     const unread = without(metadata, [this.#map.conversation, this.#map.system]);
     if (said.length === 0) {
@@ -230,8 +230,8 @@ export class MappedRows implements Format {
           ? { ...message, metadata: { ...metadata, ...message.metadata } }
           : message,
       usage: index === last && isAnswer(message?.role) ? usage : undefined,
-      time: when ?? position.time,
-      seq: position.seq,
+      time: when ?? placement.time,
+      seq: placement.seq,
       follows: index > 0,
     }));
   }

@@ -13,7 +13,7 @@ import {
   isChatMessage,
   missingField,
   readChatMessage,
-  readPosition,
+  readPlacement,
   readRole,
 } from './chat-messages.ts';
 import {
@@ -111,8 +111,8 @@ function readExported(record: Json): Entry[] {
     metadata: objectIn(metadata),
     ...(isText(author) && { author }),
   };
-  const position = { seq: Number(seq), time: Date.parse(String(time)) };
-  return [{ ...position, message, isOwn: true, isExported: true }];
+  const placement = { seq: Number(seq), time: Date.parse(String(time)) };
+  return [{ ...placement, message, isOwn: true, isExported: true }];
 }
 
 export function isPydantic({ kind, parts }: Json): boolean {
@@ -183,8 +183,8 @@ function readLangChain(record: Json, reading: Reading): Entry[] {
   if (/^(chat|generic)$/.test(type) && /^(assistant|system)$/i.test(stringFrom(data['role']))) {
     return [readChatMessage(data, reading)];
   }
-  const position = readPosition(new Fields({ ...extra, ...record }), reading);
-  return [{ ...position, message: pairable({ ...stored, id: idOf(data['id']) }), isOwn: true }];
+  const placement = readPlacement(new Fields({ ...extra, ...record }), reading);
+  return [{ ...placement, message: pairable({ ...stored, id: idOf(data['id']) }), isOwn: true }];
 }
 
 /** Frameworks know no part without a type. */
@@ -228,8 +228,8 @@ function readItem(record: Json, reading: Reading): Entry[] {
           content: typeof content === 'string' ? content : typedParts(content),
         };
   const message = messageOfItem({ ...record, ...fields, id: idOf(id) });
-  const position = readPosition(new Fields(record), reading);
-  return [{ ...position, message, isOwn: type !== 'message' }];
+  const placement = readPlacement(new Fields(record), reading);
+  return [{ ...placement, message, isOwn: type !== 'message' }];
 }
 
 /** A call together with its result. */
@@ -261,7 +261,7 @@ function readWrapped(record: Json, reading: Reading): Entry[] {
   const fields = new Fields(record);
   fields.take(fields.find(MESSAGE_COLUMNS));
   const id = idOf(fields.take('id'));
-  const { time, seq } = readPosition(fields, reading);
+  const { time, seq } = readPlacement(fields, reading);
   noteMetadata(fields.rest(), reading);
   return readMessage(innerMessage(record), { ...reading, isCsv: false }).map(
     ({ message, ...entry }) => ({

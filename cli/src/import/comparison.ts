@@ -41,16 +41,16 @@ export function continuesSeq(rows: readonly Slot[]): boolean {
   });
 }
 
-/** Identifies rows in their order. Between files, a position does so too, with its count in the file. */
+/** Identifies rows in their order. Between files, a placement does so too, with its count in the file. */
 export function rowKeys(isJoined: boolean): (slot: Slot) => string | undefined {
   const counts = new Map<string, number>();
   return ({ node, seq, time, role, file }) => {
     if (node !== undefined) return `id ${node}`;
     if (!isJoined || (seq ?? time) === undefined) return undefined;
-    const position = seq === undefined ? `time ${time} ${role}` : `seq ${seq}`;
-    const count = (counts.get(`${position} ${file}`) ?? 0) + 1;
-    counts.set(`${position} ${file}`, count);
-    return `${position} ${count}`;
+    const placement = seq === undefined ? `time ${time} ${role}` : `seq ${seq}`;
+    const count = (counts.get(`${placement} ${file}`) ?? 0) + 1;
+    counts.set(`${placement} ${file}`, count);
+    return `${placement} ${count}`;
   };
 }
 

@@ -3,9 +3,9 @@
  * show its direction, so all conversations of the file are counted.
  */
 import { speakerNamed } from '../../../src/messages/roles.ts';
-import type { Position } from '../formats/index.ts';
+import type { Placement } from '../formats/index.ts';
 
-interface Row extends Position {
+interface Row extends Placement {
   readonly role?: string | undefined;
 }
 

@@ -1,6 +1,6 @@
 /** Puts the messages of one conversation in order, and parts a tree into its branches. */
 import type { RecordedUsage } from '../formats/format.ts';
-import { quoted, Refusal, type Arrangement, type Position } from '../formats/index.ts';
+import { quoted, Refusal, type Arrangement, type Placement } from '../formats/index.ts';
 import { looksReversed, sortField, trendOf, type FileDirection } from './direction.ts';
 
 /** Each branch repeats the messages before it. */
@@ -9,7 +9,7 @@ const BRANCHES_MAX = 1000;
 const LISTINGS_MAX = 8;
 
 /** A message without its content. */
-export interface Slot extends Position {
+export interface Slot extends Placement {
   /** Of the message in the spool. Absent: the slot only connects others. */
   readonly offset?: number | undefined;
   readonly role?: string | undefined;

@@ -272,9 +272,9 @@ export class Plan {
     for (const field of fields) this.note(place, UNBILLED, field);
   }
 
-  #slotOf({ message: read, ...position }: Entry, place: string): Slot {
-    if (read === null) return position;
-    const message = position.isOwn === true ? read : pairable(read);
+  #slotOf({ message: read, ...placement }: Entry, place: string): Slot {
+    if (read === null) return placement;
+    const message = placement.isOwn === true ? read : pairable(read);
     checkMessage(message);
     const depth = depthOf(message);
     const { id, role } = message;
@@ -293,7 +293,7 @@ export class Plan {
     }
     const callIds = toolIds(message, PartRole.call);
     const resultIds = toolIds(message, PartRole.result);
-    const slot = { ...position, node: position.node ?? id, id, role, offset, callIds, resultIds };
+    const slot = { ...placement, node: placement.node ?? id, id, role, offset, callIds, resultIds };
     return message.parts.some(isShownAsJson) ? { ...slot, place } : slot;
   }
 

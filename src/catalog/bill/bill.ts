@@ -44,7 +44,7 @@ import {
   restOf,
   Sums,
   type Part,
-  type RowPosition,
+  type RowCursor,
   type RowsQuery,
   type Sum,
 } from '../../prices/index.ts';
@@ -105,7 +105,7 @@ interface Readers {
 }
 
 /** Later pages end where the first did: new calls would move rows across the cursor. */
-type Cursor = RowPosition & { readonly until: number };
+type Cursor = RowCursor & { readonly until: number };
 
 export class Bill {
   readonly accounts: Pick<Accounts, 'tenants' | 'apps'>;

@@ -10,13 +10,13 @@ import {
   laterOf,
   releaseWrite,
   type JournalState,
-  type FormerMarks,
+  type FormerWatermarks,
 } from '../records/archive/archive-journal.ts';
 import {
   acknowledged,
   ACKS_MAX,
   KEEP_ALL,
-  MarkChanges,
+  WatermarkChanges,
   markedUpto,
 } from '../records/archive/archive-marks.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
@@ -46,13 +46,13 @@ export function applyArchiving(rows: Rows, stampMs: number, command: ArchiveComm
 
 function acknowledge(rows: Rows, stampMs: number, command: CommandOf<'archive_ack'>): Outcome {
   const { position, erasures, tailKeep } = command;
-  const changes = new MarkChanges(rows);
-  const marks: FormerMarks[] = [];
+  const changes = new WatermarkChanges(rows);
+  const marks: FormerWatermarks[] = [];
   for (const ack of command.acks) {
     const before = changes.headerOf(ack);
     if (before === undefined) continue;
     const header = acknowledged(before, ack, stampMs);
-    if (header !== before) marks.push(marksOf(ack.context, before));
+    if (header !== before) marks.push(watermarksOf(ack.context, before));
     changes.set(ack.context, header, tailKeep);
   }
   const { state, writes } = dropEntries(rows, command.dropBefore);
@@ -84,7 +84,7 @@ function dropEntries(rows: Rows, before: number): { state: JournalState; writes:
 
 function trim(rows: Rows, stampMs: number, command: CommandOf<'archive_trim'>): Outcome {
   const { position, tailKeep } = command;
-  const changes = new MarkChanges(rows);
+  const changes = new WatermarkChanges(rows);
   for (const ack of command.acks) {
     const before = changes.headerOf(ack);
     if (before === undefined) continue;
@@ -100,7 +100,7 @@ function trim(rows: Rows, stampMs: number, command: CommandOf<'archive_trim'>): 
 function rewind(rows: Rows, key: number): Outcome {
   const entry = journalEntry(rows, key);
   if (entry === null) return refuse('invalid_command');
-  const changes = new MarkChanges(rows);
+  const changes = new WatermarkChanges(rows);
   for (const former of entry.marks) {
     const header = changes.headerOf(former);
     if (header !== undefined) changes.set(former.context, rewound(header, former), KEEP_ALL);
@@ -108,7 +108,7 @@ function rewind(rows: Rows, key: number): Outcome {
   return outcomeOf(changes, [journalWrite(key, { ...entry, marks: [] })]);
 }
 
-function marksOf(context: string, header: ContextHeader): FormerMarks {
+function watermarksOf(context: string, header: ContextHeader): FormerWatermarks {
   return {
     context,
     incarnation: incarnationOf(header),
@@ -119,7 +119,7 @@ function marksOf(context: string, header: ContextHeader): FormerMarks {
   };
 }
 
-function rewound(header: ContextHeader, former: FormerMarks): ContextHeader {
+function rewound(header: ContextHeader, former: FormerWatermarks): ContextHeader {
   const { callMarks } = header;
   return {
     ...header,
@@ -132,7 +132,7 @@ function rewound(header: ContextHeader, former: FormerMarks): ContextHeader {
   };
 }
 
-function outcomeOf({ headers, writes }: MarkChanges, groupWrites: readonly Write[]): Outcome {
+function outcomeOf({ headers, writes }: WatermarkChanges, groupWrites: readonly Write[]): Outcome {
   const headerWrites = [...headers].map(([context, header]) => headerWrite(context, header));
   return {
     ...answer({ ok: true, type: 'ack_archived' }),

@@ -18,7 +18,7 @@ import { currentMessage, messageAt, Removals, sharingRow } from '../records/past
 import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
 import { sumsOf } from '../window/skip-parts.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
-import { isBefore, positionOf, type Position } from '../records/summary.ts';
+import { isBefore, logPointAt, type LogPoint } from '../records/summary.ts';
 import { changeOf, summaryBefore } from '../window/summary-ranges.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { callsIn, CallTracker, isOrphan } from '../records/tool-calls.ts';
@@ -162,7 +162,7 @@ export function rewind(target: Target, toSeq: number): Step {
 export function windowUpTo(target: Target, toSeq: number): WindowState {
   const { rows, context, header } = target;
   const [first] = new Removals(rows, context).firstCurrent(toSeq + 1, header.lastSeq + 1, 1);
-  return first === undefined ? header.window : withValidSummary(target, rewoundWindow(target, rows, { toSeq, since: versionOfSeq(rows, context, first) }).window, positionOf(toSeq + 1));
+  return first === undefined ? header.window : withValidSummary(target, rewoundWindow(target, rows, { toSeq, since: versionOfSeq(rows, context, first) }).window, logPointAt(toSeq + 1));
 }
 
 interface EditInput {
@@ -228,7 +228,7 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
 }
 
 /** Withdraws a summary that covers the change. An earlier one that does not takes its place. */
-function withValidSummary(target: Target, window: WindowState, change: Position | null): WindowState {
+function withValidSummary(target: Target, window: WindowState, change: LogPoint | null): WindowState {
   if (target.header.window.summary === undefined || change === null) return window;
   const summary = summaryBefore(target, change);
   return summary?.version === window.summary?.version ? window : { ...withSummary(window, summary), stableSinceVersion: target.header.version + 1 };

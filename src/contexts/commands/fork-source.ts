@@ -58,7 +58,7 @@ export interface CopiedMessage {
   readonly windows: () => readonly { readonly read: WindowRead; readonly version: number }[];
 }
 
-/** The next `copy` command; a refusal if the source does not reach to `atSeq`. `mark` gives the row to store (part-marks.ts). */
+/** The next `copy` command; a refusal if the source does not reach to `atSeq`. `mark` gives the row to store (part-tags.ts). */
 export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row }: CopiedMessage): Uint8Array => row.bytes): CommandOf<'copy'> | Extract<Reply, { readonly ok: false }> {
   const { rows, id, header } = source;
   const { to, fromSeq } = query;

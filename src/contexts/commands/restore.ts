@@ -255,8 +255,8 @@ function isWhole(
   ];
   if (missing.some(({ length }) => length > 0) || countOf(message) > lastSeq) return false;
   const all = withWrites(rows, writes);
-  for (let position = 0; position < window.replacementCount; position++) {
-    const key = replacementKey(window.replacementVersion, position);
+  for (let index = 0; index < window.replacementCount; index++) {
+    const key = replacementKey(window.replacementVersion, index);
     if (all.get('replacement', context, key) === undefined) return false;
   }
   if (summary?.next && all.get('summary', context, '') === undefined) return false;

@@ -8,7 +8,7 @@ import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { encodeMessageRow, validMessages, type NewMessage } from '../records/message.ts';
 import { answer, refuse, windowEvent, type Outcome, type Target } from '../records/outcome.ts';
-import { isBefore, NEXT_SUMMARY_ROW, summaryKey, type Position } from '../records/summary.ts';
+import { isBefore, NEXT_SUMMARY_ROW, summaryKey, type LogPoint } from '../records/summary.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCompaction, encodeCut, taskRules } from '../records/window-history.ts';
 import { withSummary, type WindowState } from '../records/window-state.ts';
@@ -24,7 +24,7 @@ export function summarise(target: Target, command: CommandOf<'summarise'>): Outc
   const isValid = message === null ? isEmpty : !isEmpty && validMessages([message], 1);
   if (!isValid) return refuse('invalid_command');
   const covered = coveredEnd(target);
-  const isAt = (end: Position): boolean => !isBefore(covered, end) && !isBefore(end, covered);
+  const isAt = (end: LogPoint): boolean => !isBefore(covered, end) && !isBefore(end, covered);
   const isCurrent =
     takesSummaries(config) &&
     version <= header.version &&

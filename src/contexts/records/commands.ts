@@ -15,7 +15,7 @@ import type { Codec, ValueOf } from '../../base/codec.ts';
 import { CONFIG, FORKED_FROM, LIFE_FORMAT, LOST_PART, RULES, SETTINGS } from './context-record.ts';
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
-import { POSITION, SUMMARISE_COMMAND } from './summary.ts';
+import { LOG_POINT, SUMMARISE_COMMAND } from './summary.ts';
 import { ERASED_TABLES, IMAGE_TABLES } from './tables.ts';
 import type { RowKey } from './tables.ts';
 import { WINDOW_STATE } from './window-state.ts';
@@ -62,7 +62,7 @@ const BASE_PLAN = record({
   mayHaveAttachments: BOOL,
 });
 /** `importedSeq`: the last copied message that an import added. Needs FLOOR_FORMAT. `summary`: enters the window with the last message, and is null if the source has none at present; needs LIFE_FORMAT. */
-const LIFE_PLAN = withOptional(withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1), 'summary', nullable(record({ end: POSITION, message: NEW_MESSAGE })), 2);
+const LIFE_PLAN = withOptional(withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1), 'summary', nullable(record({ end: LOG_POINT, message: NEW_MESSAGE })), 2);
 /** `copiedSeq`: the last message of the copy. Needs FACTS_FORMAT. */
 const FORK_PLAN = withOptional(LIFE_PLAN, 'copiedSeq', UINT, 3);
 export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}

@@ -26,7 +26,7 @@ export * from './archive/cold.ts';
 export { billedCalls, type BilledCalls } from './calls/packed-calls.ts';
 export * from './commands.ts';
 export * from './context-record.ts';
-export * from './copy-marks.ts';
+export * from './copied-messages.ts';
 export * from './draft-rows.ts';
 export * from './message.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';
@@ -39,7 +39,7 @@ export {
   messageAt,
   Removals,
 } from './past-messages.ts';
-export { isReasoning, marked, marksOf } from './part-marks.ts';
+export { isReasoning, tagged, tagsOf } from './part-tags.ts';
 export * from './metadata-index.ts';
 export {
   decodeTracedAuthor,

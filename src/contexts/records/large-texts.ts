@@ -12,7 +12,7 @@ import type { MessageRow, NewMessage } from './message.ts';
 import type { Rows } from './tables.ts';
 
 const QUOTE = 0x22;
-const POSITION = /^:(\d+):(\d+)/;
+const BYTE_RANGE = /^:(\d+):(\d+)/;
 
 /** A range of an attachment. */
 export interface TextLocation {
@@ -39,7 +39,8 @@ export function findLargeTexts(json: Uint8Array): LargeText[] {
   return findReferences(json).flatMap(({ start, end, sha }) => {
     if (json[start - 1] !== QUOTE) return [];
     const close = json.indexOf(QUOTE, end);
-    const [, offset, bytes] = POSITION.exec(readUtf8(json, end, Math.max(end, close)) ?? '') ?? [];
+    const [, offset, bytes] =
+      BYTE_RANGE.exec(readUtf8(json, end, Math.max(end, close)) ?? '') ?? [];
     if (bytes === undefined) return [];
     return { start: start - 1, end: close + 1, sha, offset: Number(offset), bytes: Number(bytes) };
   });

@@ -4,21 +4,21 @@
  * of another tenant, and each tenant is one range of keys, before all contexts without a tenant.
  */
 
-const MARK = '\x1f';
+const DELIMITER = '\x1f';
 
 /** Also for prefixes of ids, and for metadata terms. `tenant` '': none. */
 export function storedId(tenant: string, id: string): string {
-  return tenant === '' ? id : `${MARK}${tenant}${MARK}${id}`;
+  return tenant === '' ? id : `${DELIMITER}${tenant}${DELIMITER}${id}`;
 }
 
 /** '': none. */
 export function tenantOf(stored: string): string {
-  return stored.startsWith(MARK) ? stored.slice(1, stored.indexOf(MARK, 1)) : '';
+  return stored.startsWith(DELIMITER) ? stored.slice(1, stored.indexOf(DELIMITER, 1)) : '';
 }
 
 /** The id as clients know it. */
 export function plainId(stored: string): string {
-  return stored.startsWith(MARK) ? stored.slice(stored.indexOf(MARK, 1) + 1) : stored;
+  return stored.startsWith(DELIMITER) ? stored.slice(stored.indexOf(DELIMITER, 1) + 1) : stored;
 }
 
 /** The id as JSON text, for answers and their error messages. */

@@ -82,18 +82,18 @@ export function withCall(
     const value = CALL_ID_ROW.encode({ tokens: tokensOf(usage), key });
     writes.push({ table: 'callId', context, key: idOf(usage), value });
   }
-  const marks = marksAfter(target, { key, isCorrection: replaced !== undefined });
+  const watermarks = watermarksAfter(target, { key, isCorrection: replaced !== undefined });
   const costKeys = { from: stored.sumsKey, end };
   return {
     ...outcome,
     ...(replaced === undefined && { call }),
     writes: [...outcome.writes, ...writes],
-    header: { ...(outcome.header ?? header), costKeys, ...marks },
+    header: { ...(outcome.header ?? header), costKeys, ...watermarks },
   };
 }
 
 /** The header's `callMarks` after a report at `key`. Contexts have none before FLOOR_FORMAT. */
-function marksAfter(
+function watermarksAfter(
   { header, stampMs }: Target,
   { key, isCorrection }: { readonly key: number; readonly isCorrection: boolean },
 ) {
@@ -155,7 +155,9 @@ function callOf(
   { usage, view, next }: { usage: Usage; view: WindowView; next: ModelCall | undefined },
 ): ModelCall {
   const { window, settings, lastSeq } = view;
-  const markedSeconds = header.rules?.hasHourMarks ? HOUR_CACHE.ttlSeconds : TTL_SECONDS_DEFAULT;
+  const breakpointSeconds = header.rules?.hasHourMarks
+    ? HOUR_CACHE.ttlSeconds
+    : TTL_SECONDS_DEFAULT;
   const contextModel = settings.model || (format >= LIFE_FORMAT ? config.model : '');
   return {
     usage,
@@ -169,7 +171,7 @@ function callOf(
     // The model of an imported answer never got this window, so its cuts explain no miss.
     ...(lastSeq < (header.imported?.seq ?? 0) ? UNCUT : {}),
     ...(header.rules !== undefined && !usage.details?.model ? { contextModel } : {}),
-    ttlSeconds: pricesOf(settings, header.rules)?.ttlSeconds ?? markedSeconds,
+    ttlSeconds: pricesOf(settings, header.rules)?.ttlSeconds ?? breakpointSeconds,
   };
 }
 
@@ -208,14 +210,14 @@ export function addToSums(
   });
 }
 
-/** A position among the calls. Unlike a key, it stays valid after a late report. */
-export interface CostPosition {
+/** A place among the calls. Unlike a key, it stays valid after a late report. */
+export interface CostCursor {
   readonly version: number;
   /** Calls of that version before it. */
   readonly skip: number;
 }
 
-export interface CostsQuery extends CostPosition {
+export interface CostsQuery extends CostCursor {
   readonly limit: number;
   /** The node that was asked will price the calls (src/reads/costs.ts). */
   readonly isPriced?: boolean;
@@ -224,7 +226,7 @@ export interface CostsQuery extends CostPosition {
 
 interface CostsPage {
   readonly calls: readonly CallCost[];
-  readonly next: CostPosition | null;
+  readonly next: CostCursor | null;
   readonly total: CostSum;
   /** In the order of MISS_CAUSES. */
   readonly byCause: readonly CostSum[];

@@ -8,7 +8,7 @@ import { fitUnits } from './fit-window.ts';
 import type { FittingUnits, ProjectionQuery } from './fit-window.ts';
 import { rowLinks, rowParts, wasEdited } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
-import { unmarked } from '../records/part-marks.ts';
+import { untagged } from '../records/part-tags.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
 import { countOf, holds, minus, rangesOf, within } from '../../base/seq-ranges.ts';
 import type { Rows } from '../records/tables.ts';
@@ -171,7 +171,7 @@ function isShown({ state }: Verdict): boolean {
 }
 
 function partsWithout(row: MessageRow, kept: readonly number[]) {
-  return rowParts(row).flatMap(({ kind, tokens }, index) => (kept.includes(index) ? [] : [{ index, type: unmarked(kind), tokens }]));
+  return rowParts(row).flatMap(({ kind, tokens }, index) => (kept.includes(index) ? [] : [{ index, type: untagged(kind), tokens }]));
 }
 
 function shrunkPart({ index, rule, tokens, tokensShown }: ShrunkResult) {

@@ -4,7 +4,7 @@ import { asObject, isObject, listIn, parseOr } from '../../base/json.ts';
 import { directivesInForce, isDirectiveKind } from '../../messages/directives.ts';
 import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
 import { RoleKind, rowParts, type MessageRow } from '../records/message.ts';
-import { unmarked } from '../records/part-marks.ts';
+import { untagged } from '../records/part-tags.ts';
 import { liveRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import type { RowSource } from './window-items.ts';
 
@@ -29,7 +29,7 @@ export function findDirectives(source: RowSource, window: WindowState, lastSeq: 
 /** Needs no texts. Items of the Responses API are stored as the assistant's. */
 function mayBeDirective(row: MessageRow): boolean {
   if (row.roleKind !== RoleKind.assistant) return row.roleKind === RoleKind.system;
-  return rowParts(row).some(({ kind }) => isDirectiveKind(unmarked(kind)));
+  return rowParts(row).some(({ kind }) => isDirectiveKind(untagged(kind)));
 }
 
 function parseMessage(row: MessageRow) {

@@ -16,7 +16,7 @@ import {
   type PartInfo,
   type Place,
 } from '../records/message.ts';
-import { isReasoning, unmarked } from '../records/part-marks.ts';
+import { isReasoning, untagged } from '../records/part-tags.ts';
 import {
   hasTextResult,
   limiterOf,
@@ -96,7 +96,7 @@ function isPlain(row: MessageRow): boolean {
  */
 export function stepStarts(row: MessageRow): number[] {
   const parts = isOfModel(row) ? rowParts(row) : [];
-  const isMarked = parts.some(({ kind }) => unmarked(kind) === STEP_START);
+  const hasStepStarts = parts.some(({ kind }) => untagged(kind) === STEP_START);
   const last = parts.findLastIndex(
     ({ kind, role }) => role !== PartRole.none || /text|file/.test(kind),
   );
@@ -105,8 +105,8 @@ export function stepStarts(row: MessageRow): number[] {
   let hasResult = false;
   for (const [index, part] of parts.slice(0, last + 1).entries()) {
     const { role, callId } = part;
-    const kind = unmarked(part.kind);
-    const begins = isMarked ? kind === STEP_START && index > 0 : hasResult && !isResult(part);
+    const kind = untagged(part.kind);
+    const begins = hasStepStarts ? kind === STEP_START && index > 0 : hasResult && !isResult(part);
     if (begins && open.size === 0) starts.push(index);
     if (role === PartRole.call) open.add(callId);
     if (role === PartRole.result && !open.delete(callId)) break;

@@ -261,8 +261,8 @@ export function lastCompaction(rows: Rows, context: string, endSeq: number): Com
     const forkedSeq = number === 1 ? (rules?.compactedSeq ?? -1) : -1;
     const seq = forkedSeq === -1 ? cut.toSeq : forkedSeq;
     const source = new RowSource(rows, context);
-    const mayReturn = (_: unknown, position: number): boolean =>
-      source.message(-replacementKey(version, position))?.calls === false;
+    const mayReturn = (_: unknown, index: number): boolean =>
+      source.message(-replacementKey(version, index))?.calls === false;
     const isBarred = cut.replacementCount === 0 || erasedVersion >= version;
     if (isBarred || !Array.from({ length: cut.replacementCount }).every(mayReturn)) {
       return { seq, summary: {} };

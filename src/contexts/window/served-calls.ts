@@ -7,7 +7,7 @@ import { isOfModel, stepStarts } from './floor.ts';
 import { membersOf } from '../../base/json.ts';
 import { SERVED_CALLS } from '../../messages/tool-parts.ts';
 import { PartRole, rowParts, type MessageRow, type PartInfo } from '../records/message.ts';
-import { unmarked } from '../records/part-marks.ts';
+import { untagged } from '../records/part-tags.ts';
 import type { Rows } from '../records/tables.ts';
 import type { WindowView } from '../records/window-history.ts';
 import { RowSource } from './window-items.ts';
@@ -29,7 +29,7 @@ export function hasServedCalls(rows: Rows, context: string, { lastSeq }: WindowV
 }
 
 function isServed(row: MessageRow, part: PartInfo): boolean {
-  if (SERVED_CALLS.has(unmarked(part.kind))) return true;
+  if (SERVED_CALLS.has(untagged(part.kind))) return true;
   if (part.role === PartRole.none) return false;
   // The AI SDK marks them.
   const text = row.bytes.subarray(row.partsStart, row.partsEnd);

@@ -13,7 +13,7 @@ import {
   type NewMessage,
   type PartInfo,
 } from '../records/message.ts';
-import { unmarked } from '../records/part-marks.ts';
+import { untagged } from '../records/part-tags.ts';
 import type { ShrunkResult, WindowItem } from './window-items.ts';
 import type { Shrink } from '../records/window-state.ts';
 import { callPartOf } from '../records/tool-calls.ts';
@@ -158,12 +158,12 @@ export function namesTools(prefix: string): boolean {
 
 export function hasTextResult({ kind, role }: PartInfo): boolean {
   if (role !== PartRole.result && role !== PartRole.both) return false;
-  return kind.startsWith(UI_PREFIX) || TEXT_RESULTS.has(unmarked(kind));
+  return kind.startsWith(UI_PREFIX) || TEXT_RESULTS.has(untagged(kind));
 }
 
 function fieldsOf(partsText: Uint8Array, part: PartInfo): Map<string, Span> {
   const fields = membersOf(partsText, part);
-  const kind = unmarked(part.kind);
+  const kind = untagged(part.kind);
   const nested = NESTING.has(kind) ? fields.get(kind) : undefined;
   return nested === undefined ? fields : membersOf(partsText, nested);
 }
@@ -174,5 +174,5 @@ function toolName(message?: NewMessage, part?: PartInfo): string {
   const fields = fieldsOf(message.partsText, part);
   const span = NAME_FIELDS.map((name) => fields.get(name)).find((one) => one !== undefined);
   if (span !== undefined) return nameIn(message.partsText, span) ?? '';
-  return part.kind.startsWith(UI_PREFIX) ? unmarked(part.kind).slice(UI_PREFIX.length) : '';
+  return part.kind.startsWith(UI_PREFIX) ? untagged(part.kind).slice(UI_PREFIX.length) : '';
 }

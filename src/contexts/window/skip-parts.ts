@@ -7,7 +7,7 @@ import { isDirectiveKind } from '../../messages/directives.ts';
 import { leaveSteps, limitResults } from './floor.ts';
 import { rowParts } from '../records/message.ts';
 import type { PartInfo, Place } from '../records/message.ts';
-import { unmarked } from '../records/part-marks.ts';
+import { untagged } from '../records/part-tags.ts';
 import { shrinkItems } from './shrink-results.ts';
 import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
@@ -115,7 +115,7 @@ function applyRun(run: Stripped, index: number, stripped: ReadonlyMap<Place, Str
 }
 
 function matches(kind: string, prefixes: readonly string[]): boolean {
-  if (prefixes.includes(SPARES_DIRECTIVES) && isDirectiveKind(unmarked(kind))) return false;
+  if (prefixes.includes(SPARES_DIRECTIVES) && isDirectiveKind(untagged(kind))) return false;
   return prefixes.some((prefix) => prefix !== SPARES_DIRECTIVES && kind.startsWith(prefix));
 }
 

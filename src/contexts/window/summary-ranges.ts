@@ -3,8 +3,8 @@ import { gaps } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, cutTarget } from '../records/budget.ts';
 import type { ContextConfig } from '../records/context-record.ts';
 import { Removals } from '../records/past-messages.ts';
-import { isBefore, positionOf, summaryKey } from '../records/summary.ts';
-import type { Position, ShownSummary } from '../records/summary.ts';
+import { isBefore, logPointAt, summaryKey } from '../records/summary.ts';
+import type { LogPoint, ShownSummary } from '../records/summary.ts';
 import { Cuts, decodeCompaction, isEdit } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
 import { inWindow, logRanges, type WindowState } from '../records/window-state.ts';
@@ -37,7 +37,7 @@ export function summaryTokensMax({ config, header }: Omit<Summarised, 'rows' | '
 }
 
 /** The start of the next piece. */
-export function coveredEnd(target: Summarised): Position {
+export function coveredEnd(target: Summarised): LogPoint {
   return target.header.summary?.next?.end ?? shownEnd(target);
 }
 
@@ -47,7 +47,7 @@ export function hasWholeReplacement(window: WindowState): boolean {
   return replacementVersion > 0 && replacementFirst + replacementExcluded.length === 0;
 }
 
-export function shownEnd({ rows, context, header }: Summarised): Position {
+export function shownEnd({ rows, context, header }: Summarised): LogPoint {
   const { window, leadingSeq, lastSeq } = header;
   if (window.summary !== undefined) return window.summary.end;
   const stored =
@@ -56,42 +56,42 @@ export function shownEnd({ rows, context, header }: Summarised): Position {
   // Under `manual`, the first summary leaves out what the client has taken from the window.
   const [, firstShown] = gaps(logRanges(window, lastSeq), leadingSeq + 1, lastSeq + 1);
   const isSkipped = header.summary === undefined && !inWindow(window, leadingSeq + 1);
-  return positionOf(Math.max(leadingSeq + 1, replaced + 1, isSkipped ? (firstShown ?? 0) : 0));
+  return logPointAt(Math.max(leadingSeq + 1, replaced + 1, isSkipped ? (firstShown ?? 0) : 0));
 }
 
-/** The position after the last current message or step that `window` lacks; at least `from`. */
+/** The point after the last current message or step that `window` lacks; at least `from`. */
 export function leftEnd(
   { rows, context, header }: Summarised,
   window: WindowState,
-  from: Position,
-): Position {
+  from: LogPoint,
+): LogPoint {
   const removals = new Removals(rows, context);
   const lacking = gaps(logRanges(window, header.lastSeq), from.seq, header.lastSeq + 1);
   let end = from;
   for (let i = lacking.length - 2; i >= 0 && end === from; i -= 2) {
     const last = removals.current(lacking[i] ?? 0, lacking[i + 1] ?? 0).at(-1);
-    if (last !== undefined) end = positionOf(last);
+    if (last !== undefined) end = logPointAt(last);
   }
   for (const { seq, stepsLeft } of window.reduced ?? []) {
     const row = stepsLeft > 0 && seq >= end.seq ? new RowSource(rows, context).message(seq) : null;
-    const after = positionOf(seq, row === null ? 0 : stepStarts(row)[stepsLeft - 1]);
+    const after = logPointAt(seq, row === null ? 0 : stepStarts(row)[stepsLeft - 1]);
     if (row !== null && isBefore(end, after)) end = after;
   }
   return end;
 }
 
-/** The first position that a cut has changed; null if it changed nothing that a summary reads. */
+/** The first point that a cut has changed; null if it changed nothing that a summary reads. */
 export function changeOf(
   cut: Pick<CutRecord, 'kind' | 'fromSeq' | 'sameParts' | 'bySummary'>,
-): Position | null {
-  if (cut.kind === 'compact' && cut.bySummary !== true) return positionOf(0);
-  return isEdit(cut.kind) && cut.sameParts !== -1 ? positionOf(cut.fromSeq, cut.sameParts) : null;
+): LogPoint | null {
+  if (cut.kind === 'compact' && cut.bySummary !== true) return logPointAt(0);
+  return isEdit(cut.kind) && cut.sameParts !== -1 ? logPointAt(cut.fromSeq, cut.sameParts) : null;
 }
 
 /** Whether the log before `end` is as it was at `version`, and no client has compacted since. */
 export function isUnchanged(
   { rows, context }: Summarised,
-  end: Position,
+  end: LogPoint,
   version: number,
 ): boolean {
   const cuts = new Cuts(rows, context);
@@ -106,7 +106,7 @@ export function isUnchanged(
 /** The newest summary in the window's history that ends before `change`, and before all edits since. */
 export function summaryBefore(
   { rows, context, header }: Summarised,
-  change: Position,
+  change: LogPoint,
 ): ShownSummary | undefined {
   const cuts = new Cuts(rows, context);
   let [{ summary }, limit] = [header.window, change];

@@ -21,21 +21,21 @@ export function loneTaskMax(room: number): number {
  */
 export class TaskQueue {
   readonly #tasks: readonly number[];
-  readonly #positions: ReadonlyMap<number, number>;
+  readonly #indexes: ReadonlyMap<number, number>;
   #head = 0;
 
   /** `tasks`: the caller's numbers for them, oldest first. */
   constructor(tasks: readonly number[]) {
     this.#tasks = tasks;
-    this.#positions = new Map(tasks.map((task, position) => [task, position]));
+    this.#indexes = new Map(tasks.map((task, index) => [task, index]));
   }
 
   /** Removes a task, and returns the earlier ones that must leave with it. None for any other number. */
   remove(task: number): number[] {
-    const position = this.#positions.get(task) ?? -1;
-    if (position < this.#head) return [];
-    const earlier = this.#tasks.slice(this.#head, position);
-    this.#head = position + 1;
+    const index = this.#indexes.get(task) ?? -1;
+    if (index < this.#head) return [];
+    const earlier = this.#tasks.slice(this.#head, index);
+    this.#head = index + 1;
     return earlier;
   }
 }

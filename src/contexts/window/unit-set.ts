@@ -15,7 +15,7 @@ import {
   type Floor,
 } from './floor.ts';
 import { RoleKind, type Place } from '../records/message.ts';
-import type { Position } from '../records/summary.ts';
+import type { LogPoint } from '../records/summary.ts';
 import { shortenedTo, tokensOf } from './shrink-results.ts';
 import { TaskQueue } from './tasks.ts';
 import type { WindowItem } from './window-items.ts';
@@ -145,7 +145,7 @@ export class UnitSet {
   }
 
   /** Drops the units and steps that a summary of the log before `end` stands for. The floor stays. */
-  dropBefore(end: Position, leadingSeq: number): void {
+  dropBefore(end: LogPoint, leadingSeq: number): void {
     const staying = new Set<number>();
     let isPrompt = true;
     for (const item of this.items) {

@@ -2,7 +2,7 @@
 import { countOf, forEachSeq } from '../../base/seq-ranges.ts';
 import { countedBudget, cutTarget, triggerTokens, usedTokens } from '../records/budget.ts';
 import { Removals } from '../records/past-messages.ts';
-import { isBefore, type Position } from '../records/summary.ts';
+import { isBefore, type LogPoint } from '../records/summary.ts';
 import { windowNow } from '../records/window-history.ts';
 import {
   logRanges,
@@ -54,7 +54,7 @@ export function aheadTokens({
  * The part of the log that is due for a summary; null if there is none. It is empty if only the
  * waiting text has to enter the window. `keepRatio`: share of the budget that `manual` keeps.
  */
-export function dueRange(target: Summarised, keepRatio: number): [Position, Position] | null {
+export function dueRange(target: Summarised, keepRatio: number): [LogPoint, LogPoint] | null {
   const { header, config } = target;
   const from = coveredEnd(target);
   const isOver =
@@ -79,7 +79,7 @@ function pinnedTokens({ rows, context, header, config }: Summarised): number {
 }
 
 /** The messages that stay if the window shrinks to `tokens`. */
-function windowWithin(target: Summarised, tokens: number, from: Position): WindowState {
+function windowWithin(target: Summarised, tokens: number, from: LogPoint): WindowState {
   const { rows, context, header, config } = target;
   const view = windowNow(rows, context);
   if (view === null) return header.window;

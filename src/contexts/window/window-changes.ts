@@ -8,7 +8,7 @@ import { fitUnits, isWholeWindow } from './fit-window.ts';
 import type { ProjectionQuery, WindowRead } from './fit-window.ts';
 import { messageOf, rowParts } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
-import { isReasoning } from '../records/part-marks.ts';
+import { isReasoning } from '../records/part-tags.ts';
 import { messageAt } from '../records/past-messages.ts';
 import { forEachSeq, minus, within } from '../../base/seq-ranges.ts';
 import { mayLackMessages, newestQuestion, passageTokens, type Question } from './recall-turn.ts';

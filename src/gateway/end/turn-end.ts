@@ -5,7 +5,7 @@ import type { Usage } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
 import { withoutAnswer, type CallOutcome } from '../../models/index.ts';
 import { recordOfChoices } from '../plan/choices.ts';
-import { markReplaceable } from '../plan/replaceable.ts';
+import { asReplaceable } from '../plan/replaceable.ts';
 import { isRefusal, stopReasonOf } from '../protocols/openai.ts';
 import type { Answer, Protocol } from '../protocols/protocol.ts';
 import { withReceipt, type PromptFacts } from './receipt.ts';
@@ -57,7 +57,7 @@ function store(
   }
   const isReplaceable = !isComplete || isRefusal(answer) || choices !== undefined;
   return turn.open.endWith(report, {
-    messages: isReplaceable ? markReplaceable(messages, turn.replacer) : messages,
+    messages: isReplaceable ? asReplaceable(messages, turn.replacer) : messages,
     marks,
     key: isComplete ? turn.key : null,
     plainer: () =>

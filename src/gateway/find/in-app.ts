@@ -31,8 +31,8 @@ import type { Consistency } from '../../queries/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
-import { markCopied } from '../plan/copies.ts';
-import { markStored, planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
+import { flagCopied } from '../plan/copies.ts';
+import { flagStored, planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
 import { keyedAnswer } from '../plan/retries.ts';
 import { bareAudioId, withTranscripts } from '../plan/spoken-answers.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
@@ -203,7 +203,7 @@ export class AppSearch {
     const elsewhere = this.#scope.hits.filter((hit) => hit.context !== context);
     if (elsewhere.length === 0) return this.#messages;
     const recorded = newestRecorded(this.#hasher.answers, elsewhere);
-    return recorded ? markCopied(this.#messages, 0, recorded.end) : this.#messages;
+    return recorded ? flagCopied(this.#messages, 0, recorded.end) : this.#messages;
   }
 
   #requestIn({ conversation, anchor: { seq, answer } }: Anchored) {
@@ -258,7 +258,7 @@ export class AppSearch {
    */
   async #newDetached(found: Anchored) {
     const { conversation, log, last } = found;
-    const marked = markStored(log, this.#requestIn(found));
+    const marked = flagStored(log, this.#requestIn(found));
     const spoken = marked.some(bareAudioId) ? await conversation.logEnd(2 * COPIED_MAX) : log;
     const messages = withTranscripts(spoken.messages, marked);
     const metadata = { ...this.#app.metadata, root_context: rootOf(found) };

@@ -49,8 +49,8 @@ interface Options {
  * refused one, and `finish` at the end. No method throws, because a fault here must not fail a call.
  */
 export class Omissions {
-  /** The positions, among the prompt's contents, of those that the last attempt left out. */
-  positions: readonly number[] = [];
+  /** The indexes, among the prompt's contents, of those that the last attempt left out. */
+  indexes: readonly number[] = [];
   readonly #options: Options;
   readonly #model: string;
   /** The turn's key in `memory.unanswered`. */
@@ -108,19 +108,19 @@ export class Omissions {
     const chosen = splitMessages(this.#options.call.body.chosenJson);
     const suspects = this.#suspectsIn(chosen);
     const leftOut = new Set(this.#begunSearch().leftOut(suspects));
-    this.positions = suspects.flatMap((suspect, i) => (leftOut.has(suspect) ? i : []));
+    this.indexes = suspects.flatMap((suspect, i) => (leftOut.has(suspect) ? i : []));
     this.#leaveOut(chosen, [...leftOut]);
   }
 
   /** Leaves out the same contents as the paused request did. */
-  #repeat(positions: readonly number[]): void {
-    if (positions.length === 0) return;
+  #repeat(indexes: readonly number[]): void {
+    if (indexes.length === 0) return;
     const chosen = splitMessages(this.#options.call.body.chosenJson);
     const suspects = this.#suspectsIn(chosen);
     this.#begunSearch();
     this.#leaveOut(
       chosen,
-      positions.flatMap((i) => suspects[i] ?? []),
+      indexes.flatMap((i) => suspects[i] ?? []),
     );
   }
 

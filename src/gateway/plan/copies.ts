@@ -3,7 +3,7 @@
  * original, so that erasing one erases both. A copy from another conversation is marked, so that
  * statistics count the message once.
  */
-import { COPY_MARK } from '../../contexts/index.ts';
+import { COPY_FIELD } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import { choicesIn } from '../end/receipt.ts';
@@ -16,14 +16,14 @@ type Copies = TurnWrite['copies'];
 export type NewMessage = ItemMessage & Partial<Pick<StoredMessage, 'seq' | 'inserted_at'>>;
 
 /** Marks the messages from index `from` to before `end` as copies from another conversation. */
-export function markCopied<T extends ItemMessage>(
+export function flagCopied<T extends ItemMessage>(
   messages: readonly T[],
   from: number,
   end: number,
 ): T[] {
   return messages.map((message, index) => {
     if (index < from || index >= end) return message;
-    return { ...message, metadata: { ...message.metadata, [COPY_MARK]: true } };
+    return { ...message, metadata: { ...message.metadata, [COPY_FIELD]: true } };
   });
 }
 

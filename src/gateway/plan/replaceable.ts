@@ -1,7 +1,7 @@
 /**
  * Lets a caller without the right `write` replace its own refusals, prefills, and unchosen or
- * incomplete answers. Each such message is marked with its caller. Marking another's message would
- * take an edit, so a forged mark exposes only the forger's own.
+ * incomplete answers. Each such message is labelled with its caller. Labelling another's message would
+ * take an edit, so a forged label exposes only the forger's own.
  */
 import { hash } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
@@ -10,29 +10,32 @@ import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { answerBefore } from './choices.ts';
 
-const MARK = 'fastpaca_replaceable_by';
+const REPLACER_FIELD = 'fastpaca_replaceable_by';
 const DIGEST_CHARS = 16;
-/** Most messages that one turn removes by their marks. Each is an edit in its command. */
+/** Most messages that one turn removes by their labels. Each is an edit in its command. */
 const REMOVED_MAX = 64;
 
-/** The mark of a caller. Null with the right `write`, which needs none. */
+/** The label of a caller. Null with the right `write`, which needs none. */
 export type Replacer = string | null;
 
 type Changes = Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages'>;
 
 export function replacerOf({ rights, caller }: Turn): Replacer {
   if (rights.includes('write')) return null;
-  return hash('sha256', `${MARK} ${caller}`, 'base64url').slice(0, DIGEST_CHARS);
+  return hash('sha256', `${REPLACER_FIELD} ${caller}`, 'base64url').slice(0, DIGEST_CHARS);
 }
 
-export function markReplaceable(messages: ItemMessage[], replacer: Replacer): ItemMessage[] {
+export function asReplaceable(messages: ItemMessage[], replacer: Replacer): ItemMessage[] {
   if (replacer === null) return messages;
-  return messages.map((each) => ({ ...each, metadata: { ...each.metadata, [MARK]: replacer } }));
+  return messages.map((each) => ({
+    ...each,
+    metadata: { ...each.metadata, [REPLACER_FIELD]: replacer },
+  }));
 }
 
 export function mayRemove(messages: readonly ItemMessage[], replacer: Replacer): boolean {
   if (replacer === null) return true;
-  const isOwn = ({ metadata }: ItemMessage) => metadata?.[MARK] === replacer;
+  const isOwn = ({ metadata }: ItemMessage) => metadata?.[REPLACER_FIELD] === replacer;
   return messages.length <= REMOVED_MAX && messages.every(isOwn);
 }
 
@@ -53,6 +56,6 @@ export function withoutRewind(
   return {
     edits: removed.toReversed().map(({ seq }) => ({ seq, message: null })),
     rewindTo: null,
-    messages: [...asked, ...markReplaceable(prefill, replacer)],
+    messages: [...asked, ...asReplaceable(prefill, replacer)],
   };
 }

@@ -8,7 +8,7 @@
  *   plan      rewind to the anchor 2, and append "Book it"
  */
 import type { StoredMessage } from '../../service/index.ts';
-import { copiesAmong, markCopied } from './copies.ts';
+import { copiesAmong, flagCopied } from './copies.ts';
 import { itemsOf, overlapFrom } from './history.ts';
 import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from './log-changes.ts';
 import { withTranscripts } from './spoken-answers.ts';
@@ -64,13 +64,13 @@ export function planAfter(
 }
 
 /** The request's messages, with those that this log already has marked as copies. */
-export function markStored(log: LogEnd, request: AnchoredRequest): readonly SentMessage[] {
+export function flagStored(log: LogEnd, request: AnchoredRequest): readonly SentMessage[] {
   const { messages } = request;
   const prompt = promptOf(messages);
   const hasPrompt =
     prompt.length === log.prompt.length && promptEdits(log.prompt, prompt).length === 0;
   const { added } = overlapAfter(log, request);
-  return markCopied(messages, hasPrompt ? 0 : prompt.length, messages.length - added.length);
+  return flagCopied(messages, hasPrompt ? 0 : prompt.length, messages.length - added.length);
 }
 
 /** Compares after the anchor: `removed` is only in the log, `added` only in the request. */

@@ -14,7 +14,7 @@ import { speakerNamed } from '../../messages/roles.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { Medium } from '../../models/index.ts';
 import { SUMMARY_PREFIX } from '../../reads/index.ts';
-import { MARK } from './cache-marks.ts';
+import { CACHE_CONTROL } from './cache-breakpoints.ts';
 import { stopReasonOf } from './openai.ts';
 
 const NOTE = '[Left out: the model server has refused some earlier content.]';
@@ -151,7 +151,7 @@ function blockWithNotes(block: unknown, drops: Drops): unknown {
     // Chat Completions has `input_audio` too, with a member of that name.
     const isOfResponses = stringFrom(type).startsWith('input_') && !('input_audio' in block);
     const textType = isOfResponses ? 'input_text' : 'text';
-    return { type: textType, text: NOTE, [MARK]: block[MARK] };
+    return { type: textType, text: NOTE, [CACHE_CONTROL]: block[CACHE_CONTROL] };
   }
   if (type === 'tool_result') return holderWithNotes(block, drops);
   if (type === 'tool_use') return drops('text', plainJson(input)) ? { ...block, input: {} } : block;

@@ -5,8 +5,8 @@ import { hasValue } from '../../messages/chat-messages.ts';
 import { RECALLED_OPENING } from '../../messages/quoted-text.ts';
 import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
 import { isReasoning } from '../../contexts/index.ts';
-import { OPENING, turnEndMarks } from '../../providers/index.ts';
-import { MARK, markHolders, withValidMarks } from './cache-marks.ts';
+import { OPENING, turnEndBreakpoints } from '../../providers/index.ts';
+import { CACHE_CONTROL, breakpointHolders, withValidBreakpoints } from './cache-breakpoints.ts';
 import type { Choice, Window } from './protocol.ts';
 
 const STAND_IN = WireMessage.of({ role: 'user', content: OPENING });
@@ -22,7 +22,7 @@ export function validCut({ kept, dropped }: Choice, request: RequestParts): Mess
   // Citations count the sources of the whole request.
   const hasLostSource = dropped.some(({ json }) => CITABLE.test(json.toString('latin1')));
   const cited = hasLostSource ? withBlocks(kept, withoutCitations) : kept;
-  const messages = withPassagesMarked(withNotesPlaced(withKnownCalls(cited)), request);
+  const messages = withPassageBreakpoints(withNotesPlaced(withKnownCalls(cited)), request);
   const first = messages.find(({ value }) => value['role'] !== 'system')?.value ?? {};
   if (first['role'] !== 'assistant' || blocksOf(first['content']).some(isCompaction))
     return messages;
@@ -39,10 +39,10 @@ export function withKnownCalls(list: MessageList): MessageList {
   });
 }
 
-function withPassagesMarked(list: MessageList, request: RequestParts): MessageList {
+function withPassageBreakpoints(list: MessageList, request: RequestParts): MessageList {
   if (!list.some((message) => message.json.includes(`"${RECALLED_OPENING}`))) return list;
-  const marked = withTurnEnds(list, newestMark(request) ?? request.fields[MARK]);
-  return withValidMarks(marked, { others: request.fields, isPrompt: () => false });
+  const updated = withTurnEnds(list, newestBreakpoint(request) ?? request.fields[CACHE_CONTROL]);
+  return withValidBreakpoints(updated, { others: request.fields, isPrompt: () => false });
 }
 
 /** A system message with content must follow the user or a server tool, and no user may follow it. */
@@ -107,15 +107,15 @@ export function isCompaction(block: unknown): block is JsonObject {
 }
 
 export function validWindow(given: Window, request: RequestParts): Window {
-  const mark = newestMark(request);
-  const window = withLastMark(given, mark);
+  const breakpoint = newestBreakpoint(request);
+  const window = withLastBreakpoint(given, breakpoint);
   if (!window.fields.recalled?.text) return fromCompaction(window);
-  const messages = withTurnEnds(window.messages, mark ?? request.fields[MARK]);
+  const messages = withTurnEnds(window.messages, breakpoint ?? request.fields[CACHE_CONTROL]);
   return fromCompaction({ ...window, messages });
 }
 
-function newestMark({ messages }: RequestParts): unknown {
-  return markHolders(messages.at(-1)?.value ?? {}).at(-1)?.[MARK];
+function newestBreakpoint({ messages }: RequestParts): unknown {
+  return breakpointHolders(messages.at(-1)?.value ?? {}).at(-1)?.[CACHE_CONTROL];
 }
 
 /** A signed summary takes the place of the messages before it, and must open the request. */
@@ -147,21 +147,25 @@ function directivesBefore(list: MessageList, start: number): MessageList {
   });
 }
 
-/** A translation drops cache marks. Without that of its last message, no request would fill the cache. */
-function withLastMark(window: Window, mark: unknown): Window {
-  if (mark === undefined || window.fields.changed?.length === 0) return window;
+/** A translation drops cache breakpoints. Without that of its last message, no request would fill the cache. */
+function withLastBreakpoint(window: Window, breakpoint: unknown): Window {
+  if (breakpoint === undefined || window.fields.changed?.length === 0) return window;
   const last = window.messages.at(-1)?.copy() ?? {};
   const blocks = blocksOf(last['content']);
   const block = blocks.at(-1);
-  if (last['role'] !== 'user' || !isObject(block) || markHolders(last).length > 0) return window;
-  const marked = WireMessage.of({ ...last, content: blocks.with(-1, { ...block, [MARK]: mark }) });
-  return { ...window, messages: window.messages.with(-1, marked) };
+  if (last['role'] !== 'user' || !isObject(block) || breakpointHolders(last).length > 0)
+    return window;
+  const updated = WireMessage.of({
+    ...last,
+    content: blocks.with(-1, { ...block, [CACHE_CONTROL]: breakpoint }),
+  });
+  return { ...window, messages: window.messages.with(-1, updated) };
 }
 
-/** The program's mark follows the recalled passages, which the next turn lacks. */
-function withTurnEnds(list: MessageList, mark: unknown): MessageList {
-  if (!isObject(mark)) return list;
+/** The program's breakpoint follows the recalled passages, which the next turn lacks. */
+function withTurnEnds(list: MessageList, breakpoint: unknown): MessageList {
+  if (!isObject(breakpoint)) return list;
   const texts = list.map(({ json }) => String(json));
-  const marked = turnEndMarks(texts, JSON.stringify(mark));
-  return texts.map((text, i) => new WireMessage(Buffer.from(marked.get(i) ?? text)));
+  const updated = turnEndBreakpoints(texts, JSON.stringify(breakpoint));
+  return texts.map((text, i) => new WireMessage(Buffer.from(updated.get(i) ?? text)));
 }

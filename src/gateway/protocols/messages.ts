@@ -2,7 +2,7 @@
 import { asObject, isObject, parseOr, stringFrom, type JsonObject } from '../../base/json.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
-import { withoutMarks } from './cache-marks.ts';
+import { withoutBreakpoints } from './cache-breakpoints.ts';
 import {
   blocksOf,
   isCompaction,
@@ -33,7 +33,7 @@ export const messages: Protocol = {
   hasOutput: ({ content }) => blocksOf(content).some((block) => asObject(block)['text'] !== ''),
 
   messagesOf(request) {
-    const parts = promptBlocks(request.fields['system']).map(withoutMarks);
+    const parts = promptBlocks(request.fields['system']).map(withoutBreakpoints);
     const prompt = parts.length === 0 ? [] : [{ role: 'system', parts }];
     // A thread resumes its paused turn without a message.
     const continuesThread = asObject(request.fields['thread'])['type'] === 'continue';
@@ -116,7 +116,10 @@ function sentMessageOf(message: JsonObject): SentMessage {
 
 /** Takes any object: the upstream judges it. Cache marks move, so only the spelling has them. */
 function messageOf({ role, content }: JsonObject): ItemMessage {
-  return { role: stringFrom(role), parts: blocksOf(content).map(typedPart).map(withoutMarks) };
+  return {
+    role: stringFrom(role),
+    parts: blocksOf(content).map(typedPart).map(withoutBreakpoints),
+  };
 }
 
 /** The blocks of `system` that the model reads. */

@@ -8,7 +8,7 @@ import type { MessageList, RequestParts, WireMessage } from '../../ingest/index.
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem } from '../plan/log-changes.ts';
-import { withValidMarks } from './cache-marks.ts';
+import { withValidBreakpoints } from './cache-breakpoints.ts';
 import type { Window } from './protocol.ts';
 
 type MessageOf = (message: JsonObject) => ItemMessage;
@@ -24,7 +24,7 @@ export function windowMessages(window: Window, request: RequestParts, messageOf:
   const mayDiffer = request.messages.length > 1 && window.fields.changed !== undefined;
   const shown = mayDiffer ? new Respelling(window, request, messageOf).run() : window.messages;
   const isPrompt = (message: JsonObject) => isSystem(messageOf(message));
-  return withValidMarks(shown, { others: request.fields, isPrompt });
+  return withValidBreakpoints(shown, { others: request.fields, isPrompt });
 }
 
 /** Pairs the messages before the first answer from the start, and the other messages from the end. */

@@ -91,7 +91,7 @@ export class Attempts {
     const token = protocol.resumeTokenIn?.(response);
     if (token === undefined && !protocol.isPaused?.(response)) return undefined;
     const { resumed } = this.prompt;
-    const recipe = resumed?.recipe ?? { ...this.prompt.recipe, leftOut: this.omissions.positions };
+    const recipe = resumed?.recipe ?? { ...this.prompt.recipe, leftOut: this.omissions.indexes };
     const { context } = (resumed ?? this.#turn.own ?? this.#turn).conversation;
     if (token !== undefined)
       this.#parts.pauses.keep(pauseKey(this.#call, token), { recipe, context });

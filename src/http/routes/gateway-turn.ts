@@ -82,7 +82,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     mode: conversation === null && previous === null ? sentMode : 'new',
     isAside: isUnkept || isAside,
     answersUnstored: answersUnstored(request, deps),
-    isRetry: key !== null || isMarkedRetry(request, conversation),
+    isRetry: key !== null || isDeclaredRetry(request, conversation),
     idempotencyKey: key,
     caller: grant.client,
     rights: grant.rights,
@@ -104,7 +104,10 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
  * The mark of the providers' packages does not say which call is repeated. At an application's URL
  * equal calls run side by side, as samples or other chats, unless they name their conversation.
  */
-function isMarkedRetry({ headers, params }: FastifyRequest, conversation: string | null): boolean {
+function isDeclaredRetry(
+  { headers, params }: FastifyRequest,
+  conversation: string | null,
+): boolean {
   const { id, app } = params as { readonly id?: string; readonly app?: string };
   if (app !== undefined && id === undefined && conversation === null) return false;
   return Number(headers['x-stainless-retry-count']) > 0;

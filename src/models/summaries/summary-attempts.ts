@@ -11,7 +11,7 @@
  * This state holds no text of a conversation, so an erasure need not reach it.
  */
 import { createHash } from 'node:crypto';
-import { isBefore, type Position } from '../../contexts/index.ts';
+import { isBefore, type LogPoint } from '../../contexts/index.ts';
 import type { Piece } from '../../reads/index.ts';
 import { partsOf } from './summary-check.ts';
 import type { Failure, Fault } from './summary-faults.ts';
@@ -40,8 +40,8 @@ interface Search {
   readonly tokens: number;
   readonly tokensMin: number;
   /** The ends of the first and of the last piece that was halved. */
-  readonly end: Position;
-  readonly nearEnd: Position;
+  readonly end: LogPoint;
+  readonly nearEnd: LogPoint;
 }
 
 export class SummaryAttempts {

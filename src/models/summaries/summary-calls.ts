@@ -7,7 +7,7 @@ import {
   headOf,
   type Piece,
   lengthFor,
-  MARK_TOKENS,
+  HEADING_TOKENS,
   promptOf,
   type Density,
 } from '../../reads/index.ts';
@@ -212,7 +212,7 @@ function requestOf(task: Task, lastFault: Fault | null) {
   ];
   const room = answerTokens + (thinks ? Math.min(THINKING_TOKENS_MAX, callTokens) : 0);
   const input = INSTRUCTION_TOKENS + Math.ceil(earlierTokens * share) + piece.tokens;
-  const fill = Math.max(0, earlierTokens * share - MARK_TOKENS) / askedTokens;
+  const fill = Math.max(0, earlierTokens * share - HEADING_TOKENS) / askedTokens;
   return { body: { messages, [field]: room }, input, room, summary, fill };
 }
 

@@ -1,7 +1,7 @@
 /** What a request changes after its anchor, which is `A1`. A word's first letter is its role; `c` is a call and `r` its result. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { markStored, planAfter } from '../../../src/gateway/plan/rewind-or-fork.ts';
+import { flagStored, planAfter } from '../../../src/gateway/plan/rewind-or-fork.ts';
 import { promptOf } from '../../../src/gateway/plan/log-changes.ts';
 import { messagesOf } from './words.ts';
 
@@ -63,7 +63,7 @@ test('a copy of a request marks the messages that the log has, and an equal syst
     ['S1 Q1 A1', 'S1 S2 Q1 A1 Q2', '..cc.'],
   ] as const) {
     const { log, request } = anchored(stored, sent);
-    const copies = markStored(log, request).map(({ metadata }) =>
+    const copies = flagStored(log, request).map(({ metadata }) =>
       metadata?.['fastpaca_copy'] ? 'c' : '.',
     );
     assert.equal(copies.join(''), marks, sent);

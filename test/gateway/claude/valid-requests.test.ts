@@ -1,7 +1,10 @@
 /** Repairs that keep a part of a conversation valid for the Messages API. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withoutMarks, withValidMarks } from '../../../src/gateway/protocols/cache-marks.ts';
+import {
+  withoutBreakpoints,
+  withValidBreakpoints,
+} from '../../../src/gateway/protocols/cache-breakpoints.ts';
 import {
   validCut,
   validWindow,
@@ -105,7 +108,7 @@ const MARKS: [name: string, messages: string, others: Json, valid: string][] = [
 for (const [name, marks, others, valid] of MARKS) {
   test(`the cache marks that stay with ${name}`, () => {
     const texts = listOf([...marks].map((mark) => user(mark === 'h' ? HOUR : marked('Q'))));
-    const kept = withValidMarks(texts, { others, isPrompt: () => false });
+    const kept = withValidBreakpoints(texts, { others, isPrompt: () => false });
     assert.equal(
       kept.map((each, i) => (each.json.includes('cache_control') ? marks[i] : '-')).join(''),
       valid,
@@ -116,7 +119,7 @@ for (const [name, marks, others, valid] of MARKS) {
 test("a block loses its inner marks too, and the request's own keeps them", () => {
   const block = result('t', [marked('R')]);
   assert.deepEqual(
-    [withoutMarks(block), block],
+    [withoutBreakpoints(block), block],
     [result('t', [text('R')]), result('t', [marked('R')])],
   );
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { Message } from '../../../sdk/src/client/types.ts';
-import { markOf, sizeText } from '../../../cli/src/diagnostics/own-requests.ts';
+import { requestNoteOf, sizeText } from '../../../cli/src/diagnostics/own-requests.ts';
 import {
   apiOf,
   encode,
@@ -96,7 +96,7 @@ test('a model without vision gets the words, and the next model the images again
     chat.model = 'blind';
     assert.deepEqual((await chat.ask()).lacks, ['P-1', 'P-2']);
     const messages = (await gateway.get(`${chat.name}/messages`))['messages'] as Message[];
-    const mark = markOf(messages.at(-1) ?? {});
+    const mark = requestNoteOf(messages.at(-1) ?? {});
     assert.equal(
       mark && sizeText(mark.request),
       '5 messages, without 2 earlier files after a refusal',

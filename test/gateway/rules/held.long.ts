@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { createOpenAI } from '@ai-sdk/openai';
 import { generateText, stepCountIs, tool, jsonSchema, type ModelMessage } from 'ai';
 import { RequestReader } from '../../../cli/src/diagnostics/held-messages.ts';
-import { markOf } from '../../../cli/src/diagnostics/own-requests.ts';
+import { requestNoteOf } from '../../../cli/src/diagnostics/own-requests.ts';
 import { reasonOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
@@ -43,7 +43,7 @@ async function seen(id: string) {
   const last = (await Array.fromAsync(context.messages())).at(-1);
   assert.ok(last);
   const version = last.version - 1;
-  const request = markOf(last)?.request;
+  const request = requestNoteOf(last)?.request;
   if (request === undefined) {
     const { messages } = await context.window({ at_version: version });
     return messages.map(({ parts }) => parts[0]?.['text']);
@@ -133,7 +133,7 @@ test('a growing request records only its new messages, and a plain turn nothing'
   for (let n = 3; n <= 40; n++)
     await chat.ask([...turns(...upTo(n - 1).slice(1)), question(n)], answer(n));
   const log = await Array.fromAsync(client.context(id).messages());
-  const records = log.flatMap((message) => markOf(message)?.request.held ?? []);
+  const records = log.flatMap((message) => requestNoteOf(message)?.request.held ?? []);
   assert.equal(records.length, 38);
   assert.equal(records.filter((held) => JSON.stringify(held).length > 100).length, 1);
   // The fork lacks an answer, and with it a record.
@@ -195,7 +195,7 @@ test('equal texts have other checksums in each conversation', async () => {
     await chat.ask([...turns(1), '4711'], answer(3));
     await chat.ask(['4711', answer(3), question(4)], answer(4));
     const log = await Array.fromAsync(client.context(id).messages());
-    const held = markOf(log.at(-1) ?? {})?.request.held;
+    const held = requestNoteOf(log.at(-1) ?? {})?.request.held;
     return { sums: typeof held === 'object' && held.sums, ways: log[1]?.metadata['fastpaca_ways'] };
   };
   const one = await checksums('one');

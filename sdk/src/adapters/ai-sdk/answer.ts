@@ -124,7 +124,9 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | undefine
   // A stream that closes before the provider's last event finishes too.
   const isWhole = end.type === 'finish' && !/^(interrupted|error)$/.test(end.finishReason ?? '');
   if (!isWhole) await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
-  const saved = writer.fence.signal.aborted ? null : await loop.save([...chunks, end], { report });
+  const saved = writer.writeRefused.signal.aborted
+    ? null
+    : await loop.save([...chunks, end], { report });
   // The end comes after the save: a page that has seen it finds the answer in the chat.
   const last = saved === null ? BROKE_OFF : end;
   await writer.end(last);

@@ -26,7 +26,7 @@ const TTL_SECONDS_MIN = 60;
 /** Difference between this clock and the store's that does no harm. */
 const SKEW_MS = 60_000;
 /** Errors of a draft after which nobody wants the answer. After others it only cannot be resumed. */
-const FENCED = /^(draft_(ended|not_found)|context_(tombstoned|purged|not_found))$/;
+const FINAL_REFUSAL = /^(draft_(ended|not_found)|context_(tombstoned|purged|not_found))$/;
 
 export interface OpenDraft {
   readonly draft: string;
@@ -44,9 +44,9 @@ export type Writer = ReturnType<typeof startWriter>;
 
 /** Adds heartbeats until `end`, or until `leave` gives the draft up to recovery. Never throws. */
 export function startWriter(draft: Draft, caller?: AbortSignal) {
-  const fence = new AbortController();
-  const signal = AbortSignal.any([draft.signal, fence.signal, caller ?? []].flat());
-  const check = ({ code = '' }) => void (FENCED.test(code) && fence.abort());
+  const writeRefused = new AbortController();
+  const signal = AbortSignal.any([draft.signal, writeRefused.signal, caller ?? []].flat());
+  const check = ({ code = '' }) => void (FINAL_REFUSAL.test(code) && writeRefused.abort());
   const add = (chunk: UIMessageChunk) => draft.add(chunk).catch(check);
   const flush = () => draft.open().catch(check);
   const heartbeat = setInterval(add, HEARTBEAT_MS, HEARTBEAT);
@@ -59,7 +59,7 @@ export function startWriter(draft: Draft, caller?: AbortSignal) {
     await add(last).then(flush);
     await draft.delete().catch(() => undefined);
   }
-  return { stop: draft.signal, signal, fence, add, flush, leave, end };
+  return { stop: draft.signal, signal, writeRefused, add, flush, leave, end };
 }
 
 /**

@@ -46,7 +46,7 @@ export function watchLoop({ chat, writer, placement, window, chunks, options, re
     // The last save reports what was too large.
     const written = await save(chunks, { isCheckpoint: true, report: () => undefined });
     if (written === null) {
-      writer.fence.abort();
+      writer.writeRefused.abort();
       return null;
     }
     const next = await readWindow(chat, written, options);

@@ -4,7 +4,7 @@ import type { Context } from '../../client/context.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { ProviderWindow, WindowOptions } from '../../client/types.ts';
 import { collect } from '../history.ts';
-import { withMarks, type Prompt } from './cache-marks.ts';
+import { withBreakpoints, type Prompt } from './cache-breakpoints.ts';
 import { callsOf, type WindowName } from './messages.ts';
 import { isResult, modelOutputOf, storedOutput, toolNameOf } from './model-outputs.ts';
 import type { ModelOutput, ResultPart } from './model-outputs.ts';
@@ -102,7 +102,9 @@ export async function promptOf(chat: Context, window: ProviderWindow, options: M
   const messages = await messagesOf(chat, window, tools);
   const plain: Prompt = { instructions, messages, ...(providerOptions && { providerOptions }) };
   const key = window.prompt_cache_key;
-  return cache === 'off' ? plain : withMarks(plain, { model: nameOf(model), ttl: cache, key });
+  return cache === 'off'
+    ? plain
+    : withBreakpoints(plain, { model: nameOf(model), ttl: cache, key });
 }
 
 async function messagesOf(chat: Context, window: ProviderWindow, tools: ToolSet = {}) {

@@ -131,8 +131,8 @@ function forgetPerson(tx: Transaction, person: string): void {
 
   const target = tx.target();
   const { lastSeq, version } = target.header;
-  const mark = { sinceVersion: version, person: personHash(tenantOf(context), person) };
-  const listed = eraseRange(target, { fromSeq: lastSeq + 1, endSeq: lastSeq + 1 }, mark);
+  const scope = { sinceVersion: version, person: personHash(tenantOf(context), person) };
+  const listed = eraseRange(target, { fromSeq: lastSeq + 1, endSeq: lastSeq + 1 }, scope);
   tx.addWithHeader(listed);
   tx.addWithHeader(eraseReplacements(afterStep(target, listed), author?.firstVersion ?? version));
   const { header, config } = tx.target();

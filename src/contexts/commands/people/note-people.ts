@@ -47,7 +47,7 @@ export function withPeople(stored: Rows, applied: Applied): Outcome {
   const change = { ...applied, stored, headerBefore, configBefore, header, config };
   // A backup has the ownership already, but not the index.
   if (type === 'restore') return withIndexed(change);
-  return concernsNobody(change) ? outcome : withOwnerAndAuthors(change);
+  return concernsNobody(change) ? outcome : recordOwnerAndAuthors(change);
 }
 
 /** Fast path for writes that cannot change the ownership, such as an anonymous append. */
@@ -84,7 +84,7 @@ function withAdded(outcome: Outcome, writes: readonly Write[]): Outcome {
   return writes.length === 0 ? outcome : { ...outcome, writes: [...outcome.writes, ...writes] };
 }
 
-function withOwnerAndAuthors(change: Change): Outcome {
+function recordOwnerAndAuthors(change: Change): Outcome {
   const { stored, command, outcome, config, format } = change;
   const earlier = earlierOwnership(change);
   const named = withMetadata(change, earlier);
@@ -103,7 +103,7 @@ function withOwnerAndAuthors(change: Change): Outcome {
   const isJoined = writes.some(({ table }) => table === 'metadata');
   const indexed = withAdded(isJoined ? { ...outcome, header: change.header } : outcome, writes);
   const isStored = ownership === earlier && config.ownership !== undefined;
-  return isStored ? indexed : withOwnership({ ...change, outcome: indexed }, ownership);
+  return isStored ? indexed : storeOwnership({ ...change, outcome: indexed }, ownership);
 }
 
 function earlierOwnership({ command, configBefore, config }: Change): Ownership {
@@ -237,7 +237,7 @@ function noteAuthor(change: Change, { person, kind, traces }: Noted): Write[] {
   return authorWrites(stored, { context, person }, author);
 }
 
-function withOwnership(change: Change, ownership: Ownership): Outcome {
+function storeOwnership(change: Change, ownership: Ownership): Outcome {
   const { stored, command, outcome, header, config } = change;
   const others = outcome.writes.filter(({ table }) => table !== 'config');
   const target = { context: command.context, config };

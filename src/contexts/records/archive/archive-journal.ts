@@ -53,7 +53,7 @@ export function archiveErasure(
 }
 
 /** The archived marks that a context had before a flush. */
-const FORMER_MARKS = record({
+const FORMER_WATERMARKS = record({
   context: STRING,
   incarnation: UINT,
   seq: UINT,
@@ -61,12 +61,12 @@ const FORMER_MARKS = record({
   revision: UINT_OR_NONE,
   callKey: UINT,
 });
-export interface FormerMarks extends ValueOf<typeof FORMER_MARKS> {}
+export interface FormerWatermarks extends ValueOf<typeof FORMER_WATERMARKS> {}
 
 const ENTRY = record({
   position: GROUP_POSITION,
   stampMs: UINT,
-  marks: list(FORMER_MARKS),
+  marks: list(FORMER_WATERMARKS),
   erasures: list(ARCHIVE_ERASURE),
 });
 export interface JournalEntry extends ValueOf<typeof ENTRY> {}

@@ -68,7 +68,7 @@ function leftOver({ archivedSeq, archivedVersion, editedVersion, trimmedSeq, unt
 }
 
 /** The headers that a command about several contexts changes, and its other writes. */
-export class MarkChanges {
+export class WatermarkChanges {
   readonly headers = new Map<string, ContextHeader>();
   readonly writes: Write[] = [];
   readonly #rows: Rows;
@@ -120,7 +120,7 @@ export function markedUpto(header: ContextHeader, { upto, version }: ArchiveAck)
 /** Raises marks and trims. The conversation does not change: version and updatedAt stay. Unknown contexts are skipped. */
 export function ackArchived(rows: Rows, { acks, tailKeep }: CommandOf<'ack_archived'>, stampMs: number): Outcome {
   if (acks.length === 0 || acks.length > ACKS_MAX) return refuse('invalid_command');
-  const changes = new MarkChanges(rows);
+  const changes = new WatermarkChanges(rows);
   for (const ack of acks) {
     const before = changes.headerOf(ack);
     // A late ack must not trim what an image has.

@@ -1,11 +1,11 @@
-/** Marks the parts that a fork copies with what only the history of the source tells (src/contexts/records/part-marks.ts). */
-import { inWindow, marked, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
+/** Tags the parts that a fork copies with what only the history of the source tells (src/contexts/records/part-tags.ts). */
+import { inWindow, tagged, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
 import { mayOpen } from './system-prompt.ts';
 import { copyName, Prompts, signaturesOf } from './prompts.ts';
 import { speakerOf } from './stored-parts.ts';
 
 /** Returns the row to store for each message of one `copy` command to the context `to`. */
-export function forkMarker(to: string): (message: CopiedMessage) => Uint8Array {
+export function forkTagger(to: string): (message: CopiedMessage) => Uint8Array {
   const copy = copyName(to);
   const prompts = new Map<WindowRead, Prompts>();
   return ({ seq, row, followsGap, windows }) => {
@@ -22,7 +22,7 @@ export function forkMarker(to: string): (message: CopiedMessage) => Uint8Array {
         ? followsCut(seq, windows()[0]?.read)
         : followsGap && speaker === 'assistant';
     if (versions.size === 0 && !hasGap) return row.bytes;
-    return marked(row, (index, before) => ({
+    return tagged(row, (index, before) => ({
       prompt: versions.get(index) ?? null,
       copy,
       followsGap: before.followsGap || (hasGap && index === 0),

@@ -1,14 +1,14 @@
 /**
- * Marks for the prompt cache of the model that answers. The store cannot set them here: it knows
+ * Breakpoints for the prompt cache of the model that answers. The store cannot set them here: it knows
  * neither that model, nor the instructions, nor the messages that the AI SDK makes of a step.
  */
 import type { ModelMessage, SystemModelMessage } from 'ai';
 import { recalledText } from '../../client/recalled.ts';
 
 type Options = NonNullable<ModelMessage['providerOptions']>;
-type Marked = { readonly providerOptions?: Options | undefined };
+type WithOptions = { readonly providerOptions?: Options | undefined };
 
-/** With that of the instructions, three of the four marks that providers take. */
+/** With that of the instructions, three of the four breakpoints that providers take. */
 const REQUEST_ENDS = 2;
 
 export interface Prompt {
@@ -26,25 +26,32 @@ export interface Cache {
 }
 
 /** Options of the caller have priority. */
-export function withMarks(prompt: Prompt, cache: Cache): Prompt {
-  const marks = marksFor(cache);
+export function withBreakpoints(prompt: Prompt, cache: Cache): Prompt {
+  const breakpoints = breakpointsFor(cache);
   const instructions = prompt.instructions.map((each, i, all) =>
-    i === all.length - 1 ? withOptions(each, { ...marks.ends, ...marks.instructions }) : each,
+    i === all.length - 1
+      ? withOptions(each, { ...breakpoints.ends, ...breakpoints.instructions })
+      : each,
   );
-  const ends = turnEnds(prompt.messages) ?? requestEnds(prompt.messages, 'bedrock' in marks.ends);
+  const ends =
+    turnEnds(prompt.messages) ?? requestEnds(prompt.messages, 'bedrock' in breakpoints.ends);
   const messages = prompt.messages
-    .map(withoutMarks)
-    .map((each, i) => (ends.includes(i) ? withOptions(each, marks.ends) : each));
-  return withOptions({ ...prompt, instructions, messages }, marks.call);
+    .map(withoutBreakpoints)
+    .map((each, i) => (ends.includes(i) ? withOptions(each, breakpoints.ends) : each));
+  return withOptions({ ...prompt, instructions, messages }, breakpoints.call);
 }
 
-function marksFor({ model, ttl, key }: Cache): Record<'instructions' | 'ends' | 'call', Options> {
+function breakpointsFor({
+  model,
+  ttl,
+  key,
+}: Cache): Record<'instructions' | 'ends' | 'call', Options> {
   const lifetime = ttl === '5m' ? {} : { ttl };
   // OpenRouter and the providers for Claude at other clouds read these too.
   const ends: Options = { anthropic: { cacheControl: { type: 'ephemeral', ...lifetime } } };
   const instructions: Options = {};
   const call: Options = {};
-  // Bedrock refuses marks for other models. Nova takes neither a lifetime nor one behind a result.
+  // Bedrock refuses breakpoints for other models. Nova takes neither a lifetime nor one behind a result.
   if (/bedrock\/.*claude/.test(model))
     ends['bedrock'] = { cachePoint: { type: 'default', ...lifetime } };
   if (/bedrock\/.*nova/.test(model)) instructions['bedrock'] = { cachePoint: { type: 'default' } };
@@ -63,7 +70,7 @@ function marksFor({ model, ttl, key }: Cache): Record<'instructions' | 'ends' | 
 
 /**
  * Null unless the request ends with recalled passages and their question. The next turn lacks
- * those, so the ends of the two turns before them are marked.
+ * those, so the ends of the two turns before them get one.
  */
 function turnEnds(messages: readonly ModelMessage[]): number[] | null {
   const last = messages.findLastIndex(({ role }) => role === 'assistant');
@@ -82,13 +89,13 @@ function requestEnds(messages: readonly ModelMessage[], isBedrock: boolean): num
     // Bedrock refuses a cache point directly behind some documents.
     if (isBedrock && last?.type === 'file' && !last.mediaType.startsWith('image')) return [];
     // The results of calls that Claude's code made are not in the prompt.
-    const caller = (last as Marked | undefined)?.providerOptions?.['anthropic']?.['caller'];
+    const caller = (last as WithOptions | undefined)?.providerOptions?.['anthropic']?.['caller'];
     return typeof caller === 'object' && caller !== null && 'toolId' in caller ? [] : [i];
   });
   return ends.slice(-REQUEST_ENDS);
 }
 
-function withOptions<T extends Marked>(holder: T, added: Options): T {
+function withOptions<T extends WithOptions>(holder: T, added: Options): T {
   if (Object.keys(added).length === 0) return holder;
   const providerOptions = { ...holder.providerOptions };
   for (const [name, options] of Object.entries(added)) {
@@ -100,21 +107,21 @@ function withOptions<T extends Marked>(holder: T, added: Options): T {
   return { ...holder, providerOptions };
 }
 
-/** The SDK sends only the first four marks, so those of the window would displace these. */
-function withoutMarks(message: ModelMessage): ModelMessage {
+/** The SDK sends only the first four breakpoints, so those of the window would displace these. */
+function withoutBreakpoints(message: ModelMessage): ModelMessage {
   if (typeof message.content === 'string') return message;
-  return { ...message, content: message.content.map(withoutMark) } as ModelMessage;
+  return { ...message, content: message.content.map(withoutBreakpoint) } as ModelMessage;
 }
 
-function withoutMark(holder: object): object {
-  const { providerOptions, output } = holder as Marked & {
+function withoutBreakpoint(holder: object): object {
+  const { providerOptions, output } = holder as WithOptions & {
     output?: { type: string; value: object[] };
   };
   const { cacheControl: _, cache_control: __, ...anthropic } = providerOptions?.['anthropic'] ?? {};
-  const items = output?.type === 'content' && { value: output.value.map(withoutMark) };
+  const items = output?.type === 'content' && { value: output.value.map(withoutBreakpoint) };
   return {
     ...holder,
     ...(providerOptions?.['anthropic'] && { providerOptions: { ...providerOptions, anthropic } }),
-    ...(output && { output: { ...withoutMark(output), ...items } }),
+    ...(output && { output: { ...withoutBreakpoint(output), ...items } }),
   };
 }

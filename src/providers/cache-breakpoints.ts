@@ -1,5 +1,5 @@
 /**
- * Marks for the providers' prompt caches. They move with every request, so they are added to a
+ * Breakpoints for the providers' prompt caches. They move with every request, so they are added to a
  * rendered window, as text: all else keeps its bytes. The rules are in docs/prompt-caches.md.
  */
 import { hash } from 'node:crypto';
@@ -10,7 +10,7 @@ import type { Provider } from './provider-formats.ts';
 
 export type CacheTtl = '5m' | '1h';
 
-export interface MarkRequest {
+export interface BreakpointRequest {
   readonly provider: Provider;
   readonly ttl: CacheTtl;
   readonly context: string;
@@ -19,7 +19,7 @@ export interface MarkRequest {
 }
 
 /** A rendered window, as JSON texts. */
-export interface UnmarkedWindow {
+export interface PlainWindow {
   readonly system: string | null;
   readonly count: number;
   message(index: number): string;
@@ -27,70 +27,84 @@ export interface UnmarkedWindow {
   containing(text: string): readonly number[];
 }
 
-export interface Marks {
+export interface Breakpoints {
   readonly system: string | null;
   /** The messages that change, by index. */
   readonly messages: ReadonlyMap<number, string>;
 }
 
-/** With the system prompt's, three of Anthropic's four marks. The fourth is the caller's. */
+/** With the system prompt's, three of Anthropic's four breakpoints. The fourth is the caller's. */
 const REQUEST_ENDS = 2;
 /** Newest messages that are searched for a block to mark. Older ones stay unmarked. */
 const SEARCHED_MAX = 256;
 
 const BREAKPOINT = '{"mode":"explicit"}';
-/** Types of Anthropic's blocks and the AI SDK's parts that take a mark. */
-const MARKABLE = /^"(text|image|file|document|search_result|container_upload|tool[_-]result)"$/;
+/** Types of Anthropic's blocks and the AI SDK's parts that take a breakpoint. */
+const CACHEABLE = /^"(text|image|file|document|search_result|container_upload|tool[_-]result)"$/;
 /** Bedrock refuses a cache point directly behind some documents. */
-const BEDROCK_MARKABLE = /^\{"(text|image|toolResult)":/;
+const BEDROCK_CACHEABLE = /^\{"(text|image|toolResult)":/;
 const RESULT = /"(?:tool[_-]result|toolResult)"/;
 /** @ai-sdk/anthropic reads both. */
-const SDK_MARKS = ['cacheControl', 'cache_control'];
+const SDK_OPTIONS = ['cacheControl', 'cache_control'];
 
-export function marksFor(window: UnmarkedWindow, { provider, ttl, model }: MarkRequest): Marks {
+export function breakpointsFor(
+  window: PlainWindow,
+  { provider, ttl, model }: BreakpointRequest,
+): Breakpoints {
   const control = ttl === '5m' ? '{"type":"ephemeral"}' : `{"type":"ephemeral","ttl":"${ttl}"}`;
   switch (provider) {
     case 'anthropic':
-      return blockMarks(window, (block) => withMember(block, ['cache_control'], control));
+      return blockBreakpoints(window, (block) => withMember(block, ['cache_control'], control));
     case 'ai-sdk':
-      return aiSdkMarks(window, control, model);
+      return aiSdkBreakpoints(window, control, model);
     case 'openai':
-      return openaiMarks(window, 'text', model);
+      return openaiBreakpoints(window, 'text', model);
     case 'openai-responses':
-      return openaiMarks(window, 'input_text', model);
+      return openaiBreakpoints(window, 'input_text', model);
     case 'bedrock': {
       const point = `{"cachePoint":{"type":"default"${ttl === '5m' ? '' : `,"ttl":"${ttl}"`}}}`;
-      return blockMarks(window, (block) => `${block},${point}`);
+      return blockBreakpoints(window, (block) => `${block},${point}`);
     }
     case 'gemini':
-      // Gemini caches without marks.
+      // Gemini caches without breakpoints.
       return { system: window.system, messages: new Map() };
   }
 }
 
 /** OpenAI's `prompt_cache_key`. A hash, since ids can be too long for it, and can name people. */
-export function promptCacheKey({ provider, context }: MarkRequest): string | null {
+export function promptCacheKey({ provider, context }: BreakpointRequest): string | null {
   const isTaken = provider === 'ai-sdk' || provider.startsWith('openai');
   return isTaken ? hash('sha256', context).slice(0, 32) : null;
 }
 
-function blockMarks(window: UnmarkedWindow, mark: (block: string) => string): Marks {
+function blockBreakpoints(
+  window: PlainWindow,
+  addBreakpoint: (block: string) => string,
+): Breakpoints {
   return {
-    system: window.system === null ? null : withMarkAt(elementTexts(window.system), -1, mark),
-    messages: markRequestEnds(window, mark),
+    system:
+      window.system === null
+        ? null
+        : withBreakpointAt(elementTexts(window.system), -1, addBreakpoint),
+    messages: addAtRequestEnds(window, addBreakpoint),
   };
 }
 
-function aiSdkMarks(window: UnmarkedWindow, control: string, model: string): Marks {
-  const mark = (part: string): string =>
+function aiSdkBreakpoints(window: PlainWindow, control: string, model: string): Breakpoints {
+  const addBreakpoint = (part: string): string =>
     withMember(part, ['providerOptions', 'anthropic', 'cacheControl'], control);
-  // The SDK sends only the first four marks, so stored ones would displace these.
-  const stored = SDK_MARKS.flatMap((name) => window.containing(`"${name}"`));
-  const cleared = new Map(stored.map((index) => [index, withoutSdkMarks(window.message(index))]));
+  // The SDK sends only the first four breakpoints, so stored ones would displace these.
+  const stored = SDK_OPTIONS.flatMap((name) => window.containing(`"${name}"`));
+  const cleared = new Map(
+    stored.map((index) => [index, withoutSdkBreakpoints(window.message(index))]),
+  );
   const message = (index: number): string => cleared.get(index) ?? window.message(index);
-  const messages = new Map([...cleared, ...markRequestEnds({ ...window, message }, mark)]);
+  const messages = new Map([
+    ...cleared,
+    ...addAtRequestEnds({ ...window, message }, addBreakpoint),
+  ]);
   if (window.system === null) return { system: null, messages };
-  const system = mark(`{"role":"system","content":${window.system}}`);
+  const system = addBreakpoint(`{"role":"system","content":${window.system}}`);
   const path = ['providerOptions', 'openai', 'promptCacheBreakpoint'];
   return {
     system: hasBreakpoints(model) ? withMember(system, path, BREAKPOINT) : system,
@@ -99,14 +113,14 @@ function aiSdkMarks(window: UnmarkedWindow, control: string, model: string): Mar
 }
 
 /** Marks only the system prompt: OpenAI itself marks the end, and finds those of earlier requests. */
-function openaiMarks(window: UnmarkedWindow, textType: string, model: string): Marks {
+function openaiBreakpoints(window: PlainWindow, textType: string, model: string): Breakpoints {
   const { system, count } = window;
   if (!hasBreakpoints(model)) return { system, messages: new Map() };
   let end = 0;
   while (end < count && isSystemText(window.message(end))) end++;
   if (end === 0) return { system, messages: new Map() };
   const message = window.message(end - 1);
-  const content = withMarkAt(blocksOf(message, textType), -1, (part) =>
+  const content = withBreakpointAt(blocksOf(message, textType), -1, (part) =>
     withMember(part, ['prompt_cache_breakpoint'], BREAKPOINT),
   );
   return { system, messages: new Map([[end - 1, withMember(message, ['content'], content)]]) };
@@ -128,73 +142,82 @@ function hasBreakpoints(model: string): boolean {
  * Marks the end of this request and of the one before, which Anthropic would not find from more
  * than 20 blocks away. A request ends before an answer, so no block of the assistant changes.
  */
-function markRequestEnds(
-  window: UnmarkedWindow,
-  mark: (block: string) => string,
+function addAtRequestEnds(
+  window: PlainWindow,
+  addBreakpoint: (block: string) => string,
 ): Map<number, string> {
-  const marked = markTurnEnds(window, mark);
-  if (marked.size > 0) return marked;
+  const changed = addAtTurnEnds(window, addBreakpoint);
+  if (changed.size > 0) return changed;
   const oldest = Math.max(0, window.count - SEARCHED_MAX);
   let isEnd = true;
-  for (let index = window.count - 1; index >= oldest && marked.size < REQUEST_ENDS; index--) {
+  for (let index = window.count - 1; index >= oldest && changed.size < REQUEST_ENDS; index--) {
     const message = window.message(index);
     if (roleOf(message) === 'assistant') {
       isEnd = true;
     } else if (isEnd) {
       const blocks = blocksOf(message);
       const hidden = index === 0 ? [] : programmaticCalls(window.message(index - 1));
-      const at = blocks.findLastIndex((block) => isMarkable(block, hidden));
+      const at = blocks.findLastIndex((block) => isCacheable(block, hidden));
       if (at === -1) continue;
-      marked.set(index, withMember(message, ['content'], withMarkAt(blocks, at, mark)));
+      changed.set(
+        index,
+        withMember(message, ['content'], withBreakpointAt(blocks, at, addBreakpoint)),
+      );
       isEnd = false;
     }
   }
-  return marked;
+  return changed;
 }
 
-/** The marks that `markTurnEnds` gives the messages of Anthropic's API. */
-export function turnEndMarks(messages: readonly string[], control: string): Map<number, string> {
+/** The breakpoints that `addAtTurnEnds` gives the messages of Anthropic's API. */
+export function turnEndBreakpoints(
+  messages: readonly string[],
+  control: string,
+): Map<number, string> {
   const window = { count: messages.length, message: (index: number) => messages[index] ?? '{}' };
-  return markTurnEnds(window, (block) => withMember(block, ['cache_control'], control));
+  return addAtTurnEnds(window, (block) => withMember(block, ['cache_control'], control));
 }
 
 /**
  * Empty unless the request ends with recalled passages and their question. The next turn lacks
  * those, so it marks the end of the turn before them, and the end that the last turn had marked.
  */
-function markTurnEnds(
-  window: Pick<UnmarkedWindow, 'count' | 'message'>,
-  mark: (block: string) => string,
+function addAtTurnEnds(
+  window: Pick<PlainWindow, 'count' | 'message'>,
+  addBreakpoint: (block: string) => string,
 ): Map<number, string> {
-  const marked = new Map<number, string>();
+  const changed = new Map<number, string>();
   const oldest = Math.max(0, window.count - SEARCHED_MAX);
   let isEnd = false;
-  for (let index = window.count - 1; index >= oldest && marked.size < REQUEST_ENDS; index--) {
+  for (let index = window.count - 1; index >= oldest && changed.size < REQUEST_ENDS; index--) {
     const message = window.message(index);
     if (roleOf(message) !== 'assistant') {
       const isAsked =
-        marked.size === 0 ? message.includes(`"${RECALLED_OPENING}`) : !RESULT.test(message);
+        changed.size === 0 ? message.includes(`"${RECALLED_OPENING}`) : !RESULT.test(message);
       isEnd ||= isAsked;
       continue;
     }
-    if (!isEnd && marked.size === 0) break;
+    if (!isEnd && changed.size === 0) break;
     const blocks = isEnd ? blocksOf(message) : [];
-    const at = blocks.findLastIndex((block) => isMarkable(block, []));
+    const at = blocks.findLastIndex((block) => isCacheable(block, []));
     if (at === -1) continue;
-    marked.set(index, withMember(message, ['content'], withMarkAt(blocks, at, mark)));
+    changed.set(
+      index,
+      withMember(message, ['content'], withBreakpointAt(blocks, at, addBreakpoint)),
+    );
     isEnd = false;
   }
-  return marked;
+  return changed;
 }
 
-function isMarkable(block: string, hiddenCalls: readonly string[]): boolean {
+function isCacheable(block: string, hiddenCalls: readonly string[]): boolean {
   const call = memberText(block, 'tool_use_id') ?? memberText(block, 'toolCallId') ?? '';
   const type = memberText(block, 'type');
-  if (type === null) return BEDROCK_MARKABLE.test(block);
-  return MARKABLE.test(type) && !hiddenCalls.includes(call);
+  if (type === null) return BEDROCK_CACHEABLE.test(block);
+  return CACHEABLE.test(type) && !hiddenCalls.includes(call);
 }
 
-/** Ids of the calls that Claude's code made. Their results are not in the prompt and take no mark. */
+/** Ids of the calls that Claude's code made. Their results are not in the prompt and take no breakpoint. */
 function programmaticCalls(message: string): string[] {
   if (!message.includes('"caller"')) return [];
   return blocksOf(message).flatMap((block) => {
@@ -208,15 +231,17 @@ function programmaticCalls(message: string): string[] {
 }
 
 /** Takes a message, a part or an output. Tool inputs and JSON results are data, and stay. */
-function withoutSdkMarks(object: string): string {
+function withoutSdkBreakpoints(object: string): string {
   const list = memberText(object, 'type') === '"content"' ? 'value' : 'content';
   return withMembers(object, (name, value) => {
     if (name === list && value.startsWith('['))
-      return `[${elementTexts(value).map(withoutSdkMarks).join(',')}]`;
-    if (name === 'output') return withoutSdkMarks(value);
+      return `[${elementTexts(value).map(withoutSdkBreakpoints).join(',')}]`;
+    if (name === 'output') return withoutSdkBreakpoints(value);
     const options = name === 'providerOptions' ? memberText(value, 'anthropic') : null;
     if (options === null) return value;
-    const rest = withMembers(options, (option, text) => (SDK_MARKS.includes(option) ? null : text));
+    const rest = withMembers(options, (option, text) =>
+      SDK_OPTIONS.includes(option) ? null : text,
+    );
     return withMember(value, ['anthropic'], rest);
   });
 }
@@ -232,9 +257,13 @@ function blocksOf(message: string, textType = 'text'): string[] {
   return elementTexts(content);
 }
 
-function withMarkAt(blocks: string[], at: number, mark: (block: string) => string): string {
+function withBreakpointAt(
+  blocks: string[],
+  at: number,
+  addBreakpoint: (block: string) => string,
+): string {
   const block = blocks.at(at);
-  return `[${(block === undefined ? blocks : blocks.with(at, mark(block))).join(',')}]`;
+  return `[${(block === undefined ? blocks : blocks.with(at, addBreakpoint(block))).join(',')}]`;
 }
 
 function memberAt(object: string, path: readonly string[]): string | null {

@@ -1,52 +1,52 @@
 /**
- * Marks that a fork puts on copied parts, because the copy lacks the history of its source. They follow the part's kind in the
- * row's part table, which clients never see. Apply compares only the start of a kind, so marks need no new format.
+ * Tags that a fork puts on copied parts, because the copy lacks the history of its source. They follow the part's kind in the
+ * row's part table, which clients never see. Apply compares only the start of a kind, so tags need no new format.
  */
 import { encodeMessageRow, KIND_UNITS_MAX, messageOf, rowLinks } from './message.ts';
 import type { MessageRow } from './message.ts';
 
-export interface PartMarks {
-  /** Version of the copy whose window this signed part was written under; -1 for none; null without this mark. */
+export interface PartTags {
+  /** Version of the copy whose window this signed part was written under; -1 for none; null without this tag. */
   readonly prompt: number | null;
-  /** Names the copy that `prompt` is about: an earlier release hands marks on to further copies. */
+  /** Names the copy that `prompt` is about: an earlier release hands tags on to further copies. */
   readonly copy: string;
   /** The message before this part was removed from the source. */
   readonly followsGap: boolean;
 }
 
 const SEPARATOR = '\0';
-const NO_MARKS: PartMarks = { prompt: null, copy: '', followsGap: false };
+const NO_TAGS: PartTags = { prompt: null, copy: '', followsGap: false };
 
-export function unmarked(kind: string): string {
+export function untagged(kind: string): string {
   const end = kind.indexOf(SEPARATOR);
   return end === -1 ? kind : kind.slice(0, end);
 }
 
-export function marksOf(kind: string): PartMarks {
-  if (!kind.includes(SEPARATOR)) return NO_MARKS;
+export function tagsOf(kind: string): PartTags {
+  if (!kind.includes(SEPARATOR)) return NO_TAGS;
   const [, prompt = '', copy = '', gap] = kind.split(SEPARATOR);
   return { prompt: prompt === '' ? null : Number(prompt), copy, followsGap: gap === '1' };
 }
 
-/** The row with other marks; the same bytes if none changes. */
-export function marked(
+/** The row with other tags; the same bytes if none changes. */
+export function tagged(
   row: MessageRow,
-  marksAt: (index: number, before: PartMarks) => PartMarks,
+  tagsAt: (index: number, before: PartTags) => PartTags,
 ): Uint8Array {
   const message = messageOf(row);
   const parts = message.parts.map((part, index) => {
-    const { prompt, copy, followsGap } = marksAt(index, marksOf(part.kind));
+    const { prompt, copy, followsGap } = tagsAt(index, tagsOf(part.kind));
     if (prompt === null && !followsGap) return part;
-    const kind = [unmarked(part.kind), prompt ?? '', copy, Number(followsGap)].join(SEPARATOR);
+    const kind = [untagged(part.kind), prompt ?? '', copy, Number(followsGap)].join(SEPARATOR);
     return kind.length > KIND_UNITS_MAX ? part : { ...part, kind };
   });
   if (parts.every((part, index) => part === message.parts[index])) return row.bytes;
   return encodeMessageRow({ ...message, parts }, { ...row, links: rowLinks(row) });
 }
 
-/** Whether a kind, marked or not, is that of a model's reasoning. */
+/** Whether a kind, tagged or not, is that of a model's reasoning. */
 export function isReasoning(kind: string): boolean {
   return ['reasoning', 'thinking', 'redacted_thinking', 'redacted-reasoning'].includes(
-    unmarked(kind),
+    untagged(kind),
   );
 }

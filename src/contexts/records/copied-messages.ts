@@ -3,7 +3,7 @@ import type { ContextHeader } from './context-record.ts';
 import type { MessageRow } from './message.ts';
 
 /** Field of a message's metadata, with the value true: the gateway has stored it elsewhere before. */
-export const COPY_MARK = 'fastpaca_copy';
+export const COPY_FIELD = 'fastpaca_copy';
 
 export type ForkOrigin = Pick<ContextHeader, 'forkedFrom' | 'copiedSeq' | 'createdAt'>;
 
