@@ -114,7 +114,7 @@ export class ArchiveReader {
     const erased = await this.attempt(() => isImageErased(this.options.pool, name));
     if (!erased.ok) return erased;
     if (erased.value) return unavailable('An erasure has changed this conversation while it was read from the archive. Retry.', 1);
-    if (!(await this.findsRow(IS_PURGED, [name.context]))) this.options.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
+    if (!(await this.findsRow(IS_PURGED, [name.context]))) this.options.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the cold copy of a context is missing from the archive, or damaged');
     return unavailable(`The conversation ${quotedId(name.context)} is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point. If it is lost for good, 'fastpaca archive adopt' shows what can be rebuilt.`, PERMANENT_SECONDS);
   }
 

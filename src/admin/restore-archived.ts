@@ -111,7 +111,8 @@ export class ArchivedRestore {
     if (acked.term > 0) await this.#put([archiveStateWrite(null)]);
     for await (const { context, header } of visibleContexts(this.#storage, this.#group)) {
       if (header.lost?.isImage === true) continue;
-      if (isCold(header)) throw new Error(`${quotedId(context)} has not returned from its image`);
+      if (isCold(header))
+        throw new Error(`${quotedId(context)} has not returned from its cold copy`);
       const value = encodeHeader(unarchivedHeader(header));
       await this.#put([
         { table: 'header', context, key: '', value },

@@ -131,7 +131,7 @@ class LossError extends Error {
   readonly lacks: 'image' | 'messages';
 
   constructor(lacks: 'image' | 'messages') {
-    super(`the archive lacks the ${lacks} of a context`);
+    super(`the archive lacks the ${lacks === 'image' ? 'cold copy' : lacks} of a context`);
     this.lacks = lacks;
   }
 }
@@ -366,7 +366,7 @@ export async function* archivedRecords(
     yield { table: 'message', context, key, value };
   }
   const [lost] = unread;
-  if (lost !== undefined) throw new Error(`the image of ${quotedId(lost.context)} is missing`);
+  if (lost !== undefined) throw new Error(`the cold copy of ${quotedId(lost.context)} is missing`);
   for (const [{ context }, count] of left) {
     if (count !== 0)
       throw new Error(`${count} archived messages of ${quotedId(context)} are missing`);

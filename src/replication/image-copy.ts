@@ -62,7 +62,7 @@ export async function* savedPages(
   frames: FrameReader,
   { context, image, digest }: ImageName,
 ): AsyncGenerator<SavedPage> {
-  const damaged = () => new Error(`the image of ${quotedId(context)} is damaged`);
+  const damaged = () => new Error(`the cold copy of ${quotedId(context)} is damaged`);
   const stored = (await frames.frame()).subarray(1);
   const manifest = decodeManifest(stored, digest);
   if (manifest === null) throw damaged();

@@ -265,7 +265,7 @@ test('a folder that lacks an image cannot be read', async () => {
     join(damaged, `archived-${String(groupOf(id)).padStart(3, '0')}.gz`);
   await writeFile(fileIn('keyed'), await readFile(fileIn('cold')));
   const rows = (await BackupFolder.open(damaged)).rows(groupOf('keyed'));
-  await assert.rejects(Array.fromAsync(rows), /the image of "keyed" is missing/);
+  await assert.rejects(Array.fromAsync(rows), /the cold copy of "keyed" is missing/);
 });
 
 test('single conversations are restored from every phase', async () => {
