@@ -94,6 +94,7 @@ export class Erasure {
     this.job = new Job('erasure', options.logger);
     this.groups = new LedGroups({
       job: this.job,
+      router: options.router,
       atOnce: 1,
       leads: (group) => options.host.isLeader(group),
       step: (group) => this.tryStep(group),
@@ -154,7 +155,7 @@ export class Erasure {
     // Never repeated: once a purge is done, its id may be restored and purged again.
     this.rounds.delete(group);
     for (const [context, { incarnation, ranges }] of round.erasures) {
-      await this.propose(group, ranges === undefined ? { type: 'purge_done', context, incarnation } : { type: 'erase_done', context, incarnation, version: Math.max(0, ...ranges.map(({ version }) => version)) });
+      await this.proposeDone(group, ranges === undefined ? { type: 'purge_done', context, incarnation } : { type: 'erase_done', context, incarnation, version: Math.max(0, ...ranges.map(({ version }) => version)) });
     }
     if (this.reported === '') this.job.succeeded();
     logger.info({ type: 'erased', group, contexts: round.erasures.size }, 'purged contexts and erased messages are gone from all replicas');
@@ -218,19 +219,15 @@ export class Erasure {
     const header = headerOf(storage, group, context);
     const incarnation = header === null ? 0 : incarnationOf(header);
     if (header?.status === 'purged') return { incarnation };
-    return { incarnation, ranges: await eraseMessages({ storage, group, context, propose: (command) => this.proposeStep(group, { ...command, incarnation }) }) };
+    return { incarnation, ranges: await eraseMessages({ storage, group, context, propose: (command) => this.groups.propose(group, { ...command, incarnation }) }) };
   }
 
   private async deleteRows(group: GroupId, purged: Purged, tables: readonly Table[]): Promise<void> {
-    for await (const step of purgeSteps(this.options.storage, purged, { group, tables })) await this.proposeStep(group, step);
+    for await (const step of purgeSteps(this.options.storage, purged, { group, tables })) await this.groups.propose(group, step);
   }
 
-  private async proposeStep(group: GroupId, command: Command): Promise<void> {
-    this.groups.assertLeads(group);
-    await this.propose(group, command);
-  }
-
-  private async propose(group: GroupId, command: Command): Promise<void> {
+  /** Unlike a step, the end of a round is also sent to a new leader. */
+  private async proposeDone(group: GroupId, command: Command): Promise<void> {
     const { router } = this.options;
     await router.propose(group, encodeForCluster(router, command), 'essential');
   }

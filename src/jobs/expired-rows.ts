@@ -4,8 +4,8 @@
  */
 import type { GroupId } from '../../raft/types.ts';
 import { Job, type JobLog } from '../base/job.ts';
-import { archiveErasure, ERASED_TABLES, type Command } from '../contexts/index.ts';
-import { encodeForCluster, type Router } from '../replication/index.ts';
+import { archiveErasure, ERASED_TABLES } from '../contexts/index.ts';
+import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { ArchiveControl } from './archive-control.ts';
 import { LedGroups } from './led-groups.ts';
@@ -36,6 +36,7 @@ export class ExpiredRows {
     this.job = new Job('expired_rows', options.logger);
     this.#groups = new LedGroups({
       job: this.job,
+      router: options.router,
       atOnce: GROUPS_AT_ONCE,
       leads: options.leads,
       step: (group) => this.#deleteIn(group),
@@ -64,7 +65,7 @@ export class ExpiredRows {
       const { context, incarnation } = purged;
       if (before?.get(context) !== incarnation) await this.#deleteRows(group, purged);
       isArchiveUp &&= await archive.erase(group, [archiveErasure('context', purged)]);
-      if (isArchiveUp) await this.#propose(group, { type: 'purge_defer', ...purged });
+      if (isArchiveUp) await this.#groups.propose(group, { type: 'purge_defer', ...purged });
       else waiting.set(context, incarnation);
     }
     this.#waiting.set(group, waiting);
@@ -74,12 +75,6 @@ export class ExpiredRows {
 
   async #deleteRows(group: GroupId, purged: Purged): Promise<void> {
     const steps = purgeSteps(this.#options.storage, purged, { group, tables: ERASED_TABLES });
-    for await (const step of steps) await this.#propose(group, step);
-  }
-
-  async #propose(group: GroupId, command: Command): Promise<void> {
-    this.#groups.assertLeads(group);
-    const { router } = this.#options;
-    await router.propose(group, encodeForCluster(router, command), 'essential');
+    for await (const step of steps) await this.#groups.propose(group, step);
   }
 }

@@ -7,9 +7,12 @@ import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { reasonOf, type Job } from '../base/job.ts';
+import type { Command } from '../contexts/index.ts';
+import { encodeForCluster, type Router } from '../replication/index.ts';
 
 interface LedGroupsOptions {
   readonly job: Job<string>;
+  readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   readonly atOnce: number;
   readonly leads: (group: GroupId) => boolean;
   /** True if the group is done. Otherwise, and after a throw, it stays in the queue. */
@@ -63,9 +66,12 @@ export class LedGroups {
     return !this.#options.job.isClosed && this.#options.leads(group);
   }
 
-  assertLeads(group: GroupId): void {
-    if (this.leads(group)) return;
-    throw new ApiError('raft_unavailable', 'this node does not lead the group any more');
+  /** Proposes a step of the job. Throws once the group is not led here. */
+  async propose(group: GroupId, command: Command): Promise<void> {
+    const { router } = this.#options;
+    if (!this.leads(group))
+      throw new ApiError('raft_unavailable', 'this node does not lead the group any more');
+    await router.propose(group, encodeForCluster(router, command), 'essential');
   }
 
   async #drain(): Promise<void> {

@@ -10,7 +10,7 @@ import { inTurns } from '../base/in-turns.ts';
 import { Job } from '../base/job.ts';
 import { archiveErasure, hasOutdatedDepartures, hasReservationEnded } from '../contexts/index.ts';
 import type { ArchiveErasure } from '../contexts/index.ts';
-import { encodeForCluster, type Router } from '../replication/index.ts';
+import type { Router } from '../replication/index.ts';
 import { listedPages, rowsOf, type Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { ArchiveControl } from './archive-control.ts';
@@ -64,6 +64,7 @@ export class Sweeper {
     this.job = new Job('sweeper', options.logger);
     this.#groups = new LedGroups({
       job: this.job,
+      router: options.router,
       atOnce: GROUPS_AT_ONCE,
       leads: (group) => options.host.isLeader(group),
       step: (group) => this.#step(group),
@@ -184,10 +185,8 @@ export class Sweeper {
     type: 'purge_done' | 'forget' | 'forget_departures',
     contexts: readonly (Purged | Pick<Purged, 'context'>)[],
   ): Promise<void> {
-    await inTurns(contexts, COMMANDS_AT_ONCE, async (purged) => {
-      this.#groups.assertLeads(group);
-      const command = encodeForCluster(this.#options.router, { type, ...purged });
-      await this.#options.router.propose(group, command, 'essential');
-    });
+    await inTurns(contexts, COMMANDS_AT_ONCE, (purged) =>
+      this.#groups.propose(group, { type, ...purged }),
+    );
   }
 }

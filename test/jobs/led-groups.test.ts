@@ -14,6 +14,7 @@ test('a group is stepped until it is done or not led, and its failures are repor
   const drained = Promise.withResolvers<void>();
   const groups: LedGroups = new LedGroups({
     job,
+    router: { hasFormat: () => true, propose: async () => assert.fail('proposed') },
     atOnce: 1,
     leads: (group) => led.has(group),
     step: async (group) => {
@@ -33,4 +34,6 @@ test('a group is stepped until it is done or not led, and its failures are repor
   await drained.promise;
   const first = ['step 1', 'forget 1', 'step 2', 'step 3', 'forget 4', 'failures: down'];
   assert.deepEqual(events, [...first, 'step 2', 'forget 2', 'forget 3', 'failures: ']);
+  const command = { type: 'purge_done', context: 'a' } as const;
+  await assert.rejects(groups.propose(FOLLOWED, command), /does not lead the group/);
 });
