@@ -1,9 +1,10 @@
 /** Prices of model calls: reads a provider's usage, and turns it into dollars and sums. */
+export { sumOfCall, sumOfCalls, type Tokens } from './call-sum.ts';
 export { usageOfResponse } from './extras.ts';
 export { asUnfinished, isFinal, isUnfinished, UNFINISHED } from './unfinished.ts';
 export { readCharge } from './upstream-charge.ts';
 export { priceTableVersion } from './price-table-version.ts';
-export { loadPricePackage, type PricedCall, Prices } from './prices.ts';
+export { type Cost, loadPricePackage, type PricedCall, Prices } from './prices.ts';
 export { nameIn, readReport, type ReportReader, reportReader, USAGE_BODY } from './report.ts';
 export {
   ALL_TIME,
@@ -16,10 +17,7 @@ export {
   Runs,
 } from './runs.ts';
 export {
-  addEstimate,
   addTo,
-  estimateOf,
-  estimateOfUnpriced,
   lacksPrice,
   noCalls,
   restOf,

@@ -69,6 +69,13 @@ interface Product {
 
 export type PricedCall = Pick<ModelCall, 'usage' | 'stampMs' | 'ttlSeconds'>;
 
+export interface Cost {
+  /** Billionths of a dollar, by the rates that are known. */
+  readonly nanos: number;
+  /** No rate is missing. */
+  readonly isWhole: boolean;
+}
+
 /** The table has a megabyte, so it is loaded when needed. It is never updated over the network. */
 export function loadPricePackage(): Promise<PricePackage> {
   return import('@pydantic/genai-prices');
@@ -103,13 +110,8 @@ export class Prices {
 
   /** Billionths of a dollar for `count` such calls; null if the price is unknown. */
   nanosOf(model: string, call: PricedCall, count = 1): number | null {
-    const { nanos, isWhole } = this.#costOf(model, call, count);
+    const { nanos, isWhole } = this.costOf(model, call, count);
     return isWhole ? nanos : null;
-  }
-
-  /** As `nanosOf`, by the rates that are known. A daily limit counts it for an unpriced call. */
-  knownNanosOf(model: string, call: PricedCall, count = 1): number {
-    return this.#costOf(model, call, count).nanos;
   }
 
   /** Whether the model has a price at that time, and every rate of it is 0. */
@@ -118,7 +120,8 @@ export class Prices {
     return tariff !== null && areZero(tariff.rates);
   }
 
-  #costOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count: number) {
+  /** The cost of `count` such calls. */
+  costOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count = 1): Cost {
     const charged = chargeOf(usage);
     if (charged !== undefined) return { nanos: charged * count, isWhole: true };
     const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};

@@ -1,25 +1,11 @@
 /** Runs: the priced sums of a context's model calls with one day and one model. */
 import { slices } from '../base/time-slices.ts';
 import { dayOf } from '../base/time.ts';
-import {
-  asCounted,
-  isMeasured,
-  isRefused,
-  resultOf,
-  type BilledCalls,
-  type ModelCall,
-} from '../contexts/index.ts';
+import { resultOf, type BilledCalls, type ModelCall } from '../contexts/index.ts';
 import type { TimeRange } from '../queries/index.ts';
+import { sumOfCall } from './call-sum.ts';
 import type { Prices } from './prices.ts';
-import {
-  addEstimate,
-  estimateOf,
-  estimateOfUnpriced,
-  noCalls,
-  type Estimate,
-  type Sum,
-} from './sums.ts';
-import { isFinal } from './unfinished.ts';
+import { addTo, noCalls, type Sum } from './sums.ts';
 
 /** Read in the turn of the header: a late report moves the newest calls, and cooling packs fewer. */
 const CALLS_AT_ONCE = 1000;
@@ -54,16 +40,8 @@ export class Runs {
     const { model, oldestMs, newestMs } = more;
     const key = `${dayOf(oldestMs)} ${model}`;
     const run = this.#runs.get(key) ?? emptyRun(model, oldestMs);
-    run.calls += sign * more.calls;
-    run.input += sign * more.input;
-    run.cached += sign * more.cached;
-    run.written += sign * more.written;
-    run.output += sign * more.output;
-    run.nanos += sign * more.nanos;
-    run.unpriced += sign * more.unpriced;
-    run.unmeasured += sign * more.unmeasured;
+    addTo(run, more, sign);
     run.failed += sign * more.failed;
-    addEstimate(run, more.estimate, sign);
     run.oldestMs = Math.min(run.oldestMs, oldestMs);
     run.newestMs = Math.max(run.newestMs, newestMs);
     if (run.calls === 0 && run.failed === 0) this.#runs.delete(key);
@@ -74,38 +52,8 @@ export class Runs {
     const { usage, stampMs } = call;
     const status = resultOf(usage)?.status;
     const failed = Number(status === 'failed' || status === 'lost');
-    if (isRefused(usage)) return this.add({ ...emptyRun(model, stampMs), failed });
-    const hasSize = isFinal(usage);
-    const nanos = hasSize ? prices.nanosOf(model, call) : 0;
-    let estimate: Estimate | undefined;
-    if (!hasSize) estimate = estimateOfUnmeasured(call, model, prices);
-    else if (nanos === null) estimate = estimateOfUnpriced(prices.knownNanosOf(model, call));
-    this.add({
-      model,
-      oldestMs: stampMs,
-      newestMs: stampMs,
-      calls: 1,
-      failed,
-      input: usage.inputTokens,
-      cached: usage.cachedTokens,
-      written: usage.details?.cacheWriteTokens ?? 0,
-      output: usage.outputTokens,
-      nanos: nanos ?? 0,
-      unpriced: Number(nanos === null),
-      unmeasured: Number(!hasSize),
-      ...(estimate && { estimate }),
-    });
+    this.add({ ...emptyRun(model, stampMs), ...sumOfCall(call, model, prices), failed });
   }
-}
-
-function estimateOfUnmeasured(call: ModelCall, model: string, prices: Prices) {
-  const counted = asCounted(call.usage);
-  const known = { ...call, usage: counted ?? call.usage };
-  if (!isMeasured(known.usage)) return undefined;
-  // A program that times out leaves only the prompt to count, and an adapter counts no answer.
-  const calls = Number(known.usage.outputTokens > call.usage.outputTokens);
-  const nanos = prices.nanosOf(model, known);
-  return { ...estimateOf(nanos), calls, nanos: nanos ?? prices.knownNanosOf(model, known) };
 }
 
 function emptyRun(model: string, atMs: number): Run {

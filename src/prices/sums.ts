@@ -21,7 +21,7 @@ const AMOUNTS = [
  * Unmeasured calls whose tokens the store has counted, and the known part of unpriced calls.
  * Daily limits read it; no bill shows it.
  */
-export interface Estimate {
+interface Estimate {
   /** Unmeasured calls, without those whose answer was not seen. */
   readonly calls: number;
   readonly nanos: number;
@@ -152,31 +152,21 @@ export class Sums {
   }
 }
 
-export function addTo(sum: Sum, more: Sum): void {
-  sum.calls += more.calls;
-  sum.input += more.input;
-  sum.cached += more.cached;
-  sum.written += more.written;
-  sum.output += more.output;
-  sum.nanos += more.nanos;
-  sum.unpriced += more.unpriced;
-  if (more.unmeasured) sum.unmeasured = (sum.unmeasured ?? 0) + more.unmeasured;
-  addEstimate(sum, more.estimate);
-}
-
-/** `nanos` null: the model has no price. */
-export function estimateOf(nanos: number | null, calls = 1): Estimate {
-  return { calls, nanos: nanos ?? 0, unpriced: nanos === null ? calls : 0 };
-}
-
-export function estimateOfUnpriced(knownNanos: number): Estimate | undefined {
-  return knownNanos === 0 ? undefined : estimateOf(knownNanos, 0);
-}
-
 /** `sign` -1 takes the calls out again. */
-export function addEstimate(sum: Sum, more: Estimate | undefined, sign: 1 | -1 = 1): void {
-  if (more === undefined) return;
-  const { calls, nanos, unpriced } = sum.estimate ?? estimateOf(0, 0);
+export function addTo(sum: Sum, more: Sum, sign: 1 | -1 = 1): void {
+  sum.calls += sign * more.calls;
+  sum.input += sign * more.input;
+  sum.cached += sign * more.cached;
+  sum.written += sign * more.written;
+  sum.output += sign * more.output;
+  sum.nanos += sign * more.nanos;
+  sum.unpriced += sign * more.unpriced;
+  if (more.unmeasured) sum.unmeasured = (sum.unmeasured ?? 0) + sign * more.unmeasured;
+  if (more.estimate) addEstimate(sum, more.estimate, sign);
+}
+
+function addEstimate(sum: Sum, more: Estimate, sign: 1 | -1): void {
+  const { calls = 0, nanos = 0, unpriced = 0 } = sum.estimate ?? {};
   sum.estimate = {
     calls: calls + sign * more.calls,
     nanos: nanos + sign * more.nanos,

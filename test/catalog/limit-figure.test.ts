@@ -8,8 +8,8 @@ import { madeCall } from '../models/calls/made-call.ts';
 
 /** One nanodollar a token. */
 const prices = {
-  nanosOf: (_model, { usage }) => usage.inputTokens + usage.outputTokens,
-} as Pick<Prices, 'nanosOf'> as Prices;
+  costOf: (_model, { usage }) => ({ nanos: usage.inputTokens + usage.outputTokens, isWhole: true }),
+} as Pick<Prices, 'costOf'> as Prices;
 
 const CALL = {
   stampMs: 0,

@@ -7,9 +7,7 @@ import { DAY_MS, dayOf } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
   APP_FIELD,
-  asCounted,
   billedIn,
-  isMeasured,
   labelledFields,
   type Labels,
   NANOS_PER_USD,
@@ -40,8 +38,10 @@ import {
   ALL_TIME,
   type Run,
   addTo,
+  lacksPrice,
   noCalls,
   restOf,
+  sumOfCall,
   Sums,
   type Part,
   type RowCursor,
@@ -224,13 +224,9 @@ export class Bill {
 
   /** The amount that one record adds to `spent`. Without a price, it is only the known part. */
   async costOf(report: Usage, stampMs: number): Promise<{ nanos: number; isPriced: boolean }> {
-    const usage = asCounted(report) ?? report;
-    if (!isMeasured(usage)) return { nanos: 0, isPriced: true };
-    const prices = await this.#loadPrices();
-    const model = usage.details?.model ?? '';
-    const call = { usage, stampMs, ttlSeconds: 0 };
-    const nanos = prices.nanosOf(model, call);
-    return { nanos: nanos ?? prices.knownNanosOf(model, call), isPriced: nanos !== null };
+    const call = { usage: report, stampMs, ttlSeconds: 0 };
+    const sum = sumOfCall(call, report.details?.model ?? '', await this.#loadPrices());
+    return { nanos: sum.nanos + (sum.estimate?.nanos ?? 0), isPriced: !lacksPrice(sum) };
   }
 
   /** Whether a call of the model is known to add nothing to `spent`. */

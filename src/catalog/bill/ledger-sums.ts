@@ -16,14 +16,16 @@ import {
 import { rowsOf, type Storage } from '../../storage/index.ts';
 import type { TimeRange } from '../../queries/index.ts';
 import {
+  type Cost,
   type PricedCall,
   type Prices,
-  addEstimate,
-  estimateOf,
-  estimateOfUnpriced,
+  addTo,
   isUnfinished,
+  lacksPrice,
   noCalls,
   type Sum,
+  sumOfCalls,
+  type Tokens,
 } from '../../prices/index.ts';
 
 /** Cached days, of about 170 bytes each. A ledger's year in all groups has 93,440. */
@@ -86,39 +88,40 @@ export class LedgerSums {
     const sum: DaySum = { day, unpricedModels: NO_MODELS, ...noCalls() };
     for (const entry of entries) {
       const { model, calls } = entry;
-      sum.calls += calls;
-      const isSized = entry.sizeClass > 0 || hasCount(entry);
-      const call = averageCall(day, entry);
-      const nanos = isSized ? (entry.chargedNanos ?? this.#prices.nanosOf(model, call, calls)) : 0;
-      const knownNanos = nanos ?? this.#prices.knownNanosOf(model, call, calls);
-      if (entry.sizeClass > 0) addTokens(sum, entry);
-      if (entry.sizeClass === 0 || isUnfinished(entry.passes)) {
-        sum.unmeasured = (sum.unmeasured ?? 0) + calls;
-        // Only the store's own count of the output shows that it has seen the answers.
-        const wasSeen = entry.sizeClass === 0 || entry.outputTokens > toldOutput(entry);
-        const { unpriced } = estimateOf(nanos, calls);
-        if (isSized) addEstimate(sum, { calls: wasSeen ? calls : 0, nanos: knownNanos, unpriced });
-      } else if (nanos === null) {
-        sum.unpriced += calls;
-        addEstimate(sum, estimateOfUnpriced(knownNanos));
-      } else sum.nanos += nanos;
-      if (nanos !== null) continue;
+      const added = sumOfCalls({
+        calls,
+        reported: reportedTokens(entry),
+        isFinal: entry.sizeClass > 0 && !isUnfinished(entry.passes),
+        knownOutput: entry.outputTokens,
+        cost: this.#costOf(day, entry),
+      });
+      addTo(sum, added);
+      if (!lacksPrice(added)) continue;
       if (model === '' || sum.unpricedModels.includes(model)) continue;
       sum.unpricedModels = sum.unpricedModels.concat(model);
     }
     return sum;
   }
+
+  #costOf(day: number, entry: LedgerEntry): Cost | null {
+    if (entry.sizeClass === 0 && !hasCount(entry)) return null;
+    if (entry.chargedNanos !== undefined) return { nanos: entry.chargedNanos, isWhole: true };
+    return this.#prices.costOf(entry.model, averageCall(day, entry), entry.calls);
+  }
 }
 
-function addTokens(sum: Sum, entry: LedgerEntry): void {
-  sum.input += entry.inputTokens;
-  sum.cached += entry.cachedTokens;
-  sum.written += entry.cacheWriteTokens;
-  sum.output += toldOutput(entry);
+function reportedTokens(entry: LedgerEntry): Tokens {
+  if (entry.sizeClass === 0) return { input: 0, cached: 0, written: 0, output: 0 };
+  return {
+    input: entry.inputTokens,
+    cached: entry.cachedTokens,
+    written: entry.cacheWriteTokens,
+    output: reportedOutput(entry),
+  };
 }
 
 /** The output of an unfinished entry may be the store's own count. Its passes have the provider's. */
-function toldOutput({ passes, outputTokens }: LedgerEntry): number {
+function reportedOutput({ passes, outputTokens }: LedgerEntry): number {
   if (!isUnfinished(passes)) return outputTokens;
   const outputs = passes
     .flatMap(({ units }) => units)

@@ -111,3 +111,9 @@ test('a run and the ledger agree on a stream that has told more output than the 
   for (const total of [runOf(report), await ledgerOf(report)])
     assert.partialDeepStrictEqual(total, { unmeasured: 1, estimate });
 });
+
+test('a run and the ledger agree that a counted prompt alone is no seen answer', async (t) => {
+  const report = await stopped(t, { input_tokens: 0, output_tokens: 0 }, 0);
+  for (const { estimate } of [runOf(report), await ledgerOf(report)])
+    assert.deepEqual(estimate, { calls: 0, nanos: 50 * 3000, unpriced: 0 });
+});
