@@ -4,6 +4,7 @@ import { DamageError } from '../storage/index.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import { hedge } from '../base/hedge.ts';
+import { PeerRequests, type PeerNetwork, type RequestKind } from '../transport/index.ts';
 
 export type GroupRouter = Pick<Router, 'hosts' | 'hostsOf' | 'barrier'>;
 
@@ -21,16 +22,58 @@ interface HostedRead {
 
 export const ALL_GROUPS: Groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
 
-/** Results that together cover the groups: one of this node, and one of each node that hosts others. */
-export function readAllGroups<T>(
-  router: GroupRouter,
-  deadline: number,
-  readers: Readers<T>,
-): Promise<T[]> {
-  return readGroups(router, { groups: ALL_GROUPS, deadline }, readers);
+export type GroupRequest<Query> = Query & { readonly groups: Groups };
+
+type PartReader<Query, Part> = (request: GroupRequest<Query>, deadline: number) => Promise<Part>;
+
+interface Cluster {
+  readonly router: GroupRouter;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
 }
 
-/** As `readAllGroups`, for some of them. */
+interface ReadOptions {
+  /** Default: all. */
+  readonly groups?: Groups;
+  /** By performance.now. */
+  readonly deadline: number;
+  /** For the part of this node. Default: `deadline`. */
+  readonly localDeadline?: number;
+}
+
+/** Scatter-gather read of one kind. `readHere` reads this node's part, also when another node asks. */
+export class GroupRead<Query extends object, Part extends object> {
+  readonly #router: GroupRouter;
+  readonly #readHere: PartReader<Query, Part>;
+  readonly #requests: PeerRequests<GroupRequest<Query>, Part>;
+
+  constructor({ router, network }: Cluster, kind: RequestKind, readHere: PartReader<Query, Part>) {
+    this.#router = router;
+    this.#readHere = readHere;
+    this.#requests = new PeerRequests(network, kind, (request, timeoutMs) =>
+      readHere(request, performance.now() + timeoutMs),
+    );
+  }
+
+  /** Throws ApiError unless the parts cover all the groups. */
+  parts(query: Query, options: ReadOptions): Promise<Part[]> {
+    const { groups = ALL_GROUPS, deadline, localDeadline = deadline } = options;
+    return readGroups(
+      this.#router,
+      { groups, deadline },
+      {
+        here: (some) => this.#readHere({ ...query, groups: some }, localDeadline),
+        there: (node, some, timeoutMs) => this.partOf(node, { ...query, groups: some }, timeoutMs),
+      },
+    );
+  }
+
+  /** Asks only this peer. */
+  partOf(node: string, request: GroupRequest<Query>, timeoutMs: number): Promise<Part> {
+    return this.#requests.send(node, request, timeoutMs);
+  }
+}
+
+/** Results that together cover the groups: one of this node, and one of each node that hosts others. */
 export function readGroups<T>(
   router: GroupRouter,
   { groups: wanted, deadline }: { readonly groups: Groups; readonly deadline: number },

@@ -8,10 +8,10 @@ import { decoded } from '../base/codec.ts';
 import { nullIfUnreadable } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { rowsOf } from '../storage/index.ts';
-import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
+import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/context-id.ts';
 import { slices } from '../base/time-slices.ts';
-import { readAllGroups, readInTurn, type GroupRouter } from './all-groups.ts';
+import { GroupRead, readInTurn, type GroupRouter } from './all-groups.ts';
 import { findById, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position, withTextsAndLinks, messageRow, renderContext, renderMessage, timestamp, withField, joined, type Consistency, type ListQuery, type ListSelection } from '../queries/index.ts';
 import type { Bill } from './bill/bill.ts';
@@ -49,8 +49,6 @@ interface PageQuery extends ScanQuery, Pick<ListQuery, 'lastMessage' | 'preview'
   readonly client: string;
 }
 
-type PageRequest = PageQuery & { readonly groups: readonly number[] };
-
 /** Contexts of some groups in the order of the query. */
 interface Page {
   readonly contexts: readonly { readonly position: Position; readonly json: Buffer }[];
@@ -58,7 +56,7 @@ interface Page {
   readonly through: Position | null;
 }
 
-/** A page from another node: `body` is the JSON of all contexts, `lengths` the bytes of each. */
+/** A page as nodes send it: `body` is the JSON of all contexts, `lengths` the bytes of each. */
 interface EncodedPage extends Pick<Page, 'through'> {
   readonly positions: readonly Position[];
   readonly lengths: readonly number[];
@@ -68,7 +66,7 @@ interface EncodedPage extends Pick<Page, 'through'> {
 export class Listing {
   private readonly options: ListingOptions;
   private readonly archive: Pick<ArchiveReads, 'read'>;
-  private readonly requests: PeerRequests<PageRequest, EncodedPage>;
+  private readonly read: GroupRead<PageQuery, EncodedPage>;
   private readonly queue = new FairQueue({
     what: 'listings',
     running: PAGES_AT_ONCE_MAX,
@@ -80,7 +78,7 @@ export class Listing {
   constructor(options: ListingOptions) {
     this.options = options;
     this.archive = options.archive ?? new ArchiveReads(null);
-    this.requests = new PeerRequests(options.network, RequestKind.list, async ({ groups, ...query }, timeoutMs) => encodePage(await this.pageHere(groups, query, performance.now() + timeoutMs)));
+    this.read = new GroupRead(options, RequestKind.list, async ({ groups, ...query }, deadline) => encodePage(await this.pageHere(groups, query, deadline)));
   }
 
   /** The answer's body. Throws ApiError invalid_request for a wrong cursor, overloaded, and raft_unavailable if a group cannot be read. */
@@ -88,10 +86,7 @@ export class Listing {
     const after = cursor === null ? null : readCursor(cursor, queryOf(selection), isPosition);
     const query: PageQuery = { ...selection, after, limit, lastMessage, preview, consistency, client: client() };
     const deadline = performance.now() + this.options.timeoutMs;
-    const pages = await readAllGroups(this.options.router, deadline, {
-      here: (groups) => this.pageHere(groups, query, deadline),
-      there: async (node, groups, timeoutMs) => decodePage(await this.requests.send(node, { ...query, groups }, timeoutMs)),
-    });
+    const pages = (await this.read.parts(query, { deadline })).map(decodePage);
     const { contexts, through } = merged(pages, query);
     const next = through === null ? 'null' : JSON.stringify(cursorAfter(through, selection));
     // Added here, because a page from another node has this time only in its positions.

@@ -20,10 +20,10 @@ import {
   type Rows as ContextRows,
 } from '../contexts/index.ts';
 import { rowsOf, type Storage } from '../storage/index.ts';
-import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
+import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { decoded } from '../base/codec.ts';
 import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
-import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
+import { GroupRead, readHostedGroups, type GroupRequest, type GroupRouter } from './all-groups.ts';
 import { contextsWithin, GroupTerms, hasStatus, listedHeaderOf } from './context-scan.ts';
 import type { Found, ListedRows } from './context-scan.ts';
 import type { Position, ListSelection } from '../queries/index.ts';
@@ -109,8 +109,6 @@ interface Census {
   readonly leftovers?: readonly string[];
 }
 
-type CensusRequest = CensusQuery & { readonly groups: readonly number[] };
-
 interface ErasureProgress {
   /** Nothing is left on any replica. */
   readonly complete: boolean;
@@ -128,12 +126,12 @@ interface ErasureProgress {
 
 export class Tenants {
   readonly #options: TenantsOptions;
-  readonly #requests: PeerRequests<CensusRequest, Census>;
+  readonly #read: GroupRead<CensusQuery, Census>;
 
   constructor(options: TenantsOptions) {
     this.#options = options;
-    this.#requests = new PeerRequests(options.network, RequestKind.census, (request, timeoutMs) =>
-      this.#censusHere(request, performance.now() + timeoutMs),
+    this.#read = new GroupRead(options, RequestKind.census, (request, deadline) =>
+      this.#censusHere(request, deadline),
     );
   }
 
@@ -221,10 +219,7 @@ export class Tenants {
 
   async #census(query: CensusQuery): Promise<Census> {
     const deadline = performance.now() + this.#options.timeoutMs;
-    const parts = await readAllGroups(this.#options.router, deadline, {
-      here: (groups) => this.#censusHere({ ...query, groups }, deadline),
-      there: (node, groups, ms) => this.#requests.send(node, { ...query, groups }, ms),
-    });
+    const parts = await this.#read.parts(query, { deadline });
     return {
       count: parts.reduce((sum, { count }) => sum + count, 0),
       ids: parts.flatMap(({ ids }) => ids),
@@ -235,7 +230,7 @@ export class Tenants {
     };
   }
 
-  #censusHere(request: CensusRequest, deadline: number): Promise<Census> {
+  #censusHere(request: GroupRequest<CensusQuery>, deadline: number): Promise<Census> {
     const { tenant, filter, groups, isForErasure, withExpired = false } = request;
     const { rows, router } = this.#options;
     const sought: Filter = filter ?? { prefix: storedId(tenant, ''), terms: [] };

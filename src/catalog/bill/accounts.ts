@@ -5,8 +5,8 @@ import { inTurns } from '../../base/in-turns.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
 import { SHARED, slices } from '../../base/time-slices.ts';
 import { ledgerName, storedId, tenantTerm } from '../../contexts/index.ts';
-import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
-import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
+import { RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import { GroupRead, readInTurn, type GroupRequest, type GroupRouter } from '../all-groups.ts';
 import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts';
 import { compareIds, type TimeRange } from '../../queries/index.ts';
 import { describe, readContext } from '../indexes/entries.ts';
@@ -63,7 +63,7 @@ interface PageQuery {
 }
 
 type Query = PageQuery & ({ readonly after: string } | { readonly appsOf: string });
-type PartQuery = Query & { readonly groups: readonly number[] };
+type PartQuery = GroupRequest<Query>;
 
 /** An account, and the groups of this node that have its name. */
 interface Located {
@@ -86,12 +86,12 @@ export function countUncovered(
 
 export class Accounts {
   readonly #options: AccountsOptions;
-  readonly #requests: PeerRequests<PartQuery, Part>;
+  readonly #read: GroupRead<Query, Part>;
 
   constructor(options: AccountsOptions) {
     this.#options = options;
-    this.#requests = new PeerRequests(options.network, RequestKind.accounts, (query, timeoutMs) =>
-      this.#partHere(query, performance.now() + timeoutMs),
+    this.#read = new GroupRead(options, RequestKind.accounts, (query, deadline) =>
+      this.#partHere(query, deadline),
     );
   }
 
@@ -109,11 +109,7 @@ export class Accounts {
   async #page(query: Query): Promise<AccountsPage> {
     const deadline = performance.now() + this.#options.durationMsMax;
     // One more shows whether there are others.
-    const asked = { ...query, limit: query.limit + 1 };
-    const parts = await readAllGroups(this.#options.router, deadline, {
-      here: (groups) => this.#partHere({ ...asked, groups }, deadline),
-      there: (node, groups, ms) => this.#requests.send(node, { ...asked, groups }, ms),
-    });
+    const parts = await this.#read.parts({ ...query, limit: query.limit + 1 }, { deadline });
     const byName = new Map<string, Account>();
     for (const { name, contexts, failed, sum, ...ofApp } of parts.flatMap(
       ({ accounts }) => accounts,

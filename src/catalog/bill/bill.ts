@@ -24,8 +24,14 @@ import {
 } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { SHARED, slices } from '../../base/time-slices.ts';
-import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
-import { ALL_GROUPS, readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
+import { RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import {
+  ALL_GROUPS,
+  GroupRead,
+  readInTurn,
+  type GroupRequest,
+  type GroupRouter,
+} from '../all-groups.ts';
 import { withPrices } from '../../reads/index.ts';
 import { readCursor, writeCursor, type Consistency, type TimeRange } from '../../queries/index.ts';
 import { Accounts, type AccountsOptions } from './accounts.ts';
@@ -76,12 +82,13 @@ export interface BillQuery extends Omit<RowsQuery, 'after'> {
   readonly consistency: Consistency;
 }
 
-interface PartQuery extends RowsQuery, Pick<BillQuery, 'filter' | 'consistency'> {
+interface SumQuery extends RowsQuery, Pick<BillQuery, 'filter' | 'consistency'> {
   readonly client: string;
-  readonly groups: readonly number[];
   /** Its range is the one that was asked for, which later pages do not shorten. */
   readonly ledger?: LedgerQuery;
 }
+
+type PartQuery = GroupRequest<SumQuery>;
 
 export interface AppDay {
   readonly tenant: string;
@@ -110,7 +117,7 @@ type Cursor = RowCursor & { readonly until: number };
 export class Bill {
   readonly accounts: Pick<Accounts, 'tenants' | 'apps'>;
   readonly #options: BillOptions;
-  readonly #requests: PeerRequests<PartQuery, Part>;
+  readonly #read: GroupRead<SumQuery, Part>;
   readonly #queue = new FairQueue({ ...QUEUE, ...WAITING });
   readonly #loadPrices: () => Promise<Prices>;
   #readers: Promise<Readers> | null = null;
@@ -124,8 +131,8 @@ export class Bill {
       readers: () => this.#loadReaders(),
       durationMsMax: TIMEOUTS_MAX * options.timeoutMs,
     });
-    this.#requests = new PeerRequests(options.network, RequestKind.costs, (query, timeoutMs) =>
-      this.#partHere(query, performance.now() + timeoutMs),
+    this.#read = new GroupRead(options, RequestKind.costs, (query, deadline) =>
+      this.#partHere(query, deadline),
     );
   }
 
@@ -235,12 +242,9 @@ export class Bill {
   }
 
   /** `peerTimeouts`: the request timeouts that other nodes may take. */
-  #parts(query: Omit<PartQuery, 'groups'>, peerTimeouts: number): Promise<Part[]> {
-    const deadline = this.#after(TIMEOUTS_MAX);
-    return readAllGroups(this.#options.router, this.#after(peerTimeouts), {
-      here: (groups) => this.#partHere({ ...query, groups }, deadline),
-      there: (node, groups, ms) => this.#requests.send(node, { ...query, groups }, ms),
-    });
+  #parts(query: SumQuery, peerTimeouts: number): Promise<Part[]> {
+    const deadline = this.#after(peerTimeouts);
+    return this.#read.parts(query, { deadline, localDeadline: this.#after(TIMEOUTS_MAX) });
   }
 
   #after(timeouts: number): number {
@@ -318,7 +322,7 @@ export class Bill {
   }
 }
 
-function dayQuery({ tenant, app, day }: AppDay): Omit<PartQuery, 'groups'> {
+function dayQuery({ tenant, app, day }: AppDay): SumQuery {
   const range = { since: day * DAY_MS, until: (day + 1) * DAY_MS };
   const terms = [storedId(tenant, metadataTerm('app', app) ?? '')];
   return {

@@ -3,8 +3,8 @@ import type { ArchiveReads } from '../../../archiver/index.ts';
 import { groupOf } from '../../base/context-id.ts';
 import { findMarks, isCold, newestImage, type MarkHit } from '../../contexts/index.ts';
 import type { Machine } from '../../replication/index.ts';
-import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
-import { readGroups, readHostedGroups, type GroupRouter } from '../../catalog/index.ts';
+import { RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import { GroupRead, readHostedGroups, type GroupRouter } from '../../catalog/index.ts';
 import type { Consistency } from '../../queries/index.ts';
 
 /** Without the archive's answer, a request begins a new conversation. */
@@ -31,36 +31,21 @@ interface MarkRequest extends MarkQuery {
 
 export class Marks {
   readonly #options: MarksOptions;
-  readonly #requests: PeerRequests<MarkRequest, { readonly hits: MarkHit[] }>;
+  readonly #read: GroupRead<Omit<MarkRequest, 'groups'>, { readonly hits: MarkHit[] }>;
 
   constructor(options: MarksOptions) {
     this.#options = options;
-    this.#requests = new PeerRequests(
-      options.network,
-      RequestKind.marks,
-      async (request, timeoutMs) => ({
-        hits: await this.#findHere(request, performance.now() + timeoutMs),
-      }),
-    );
+    this.#read = new GroupRead(options, RequestKind.marks, async (request, deadline) => ({
+      hits: await this.#findHere(request, deadline),
+    }));
   }
 
   /** The hits of different groups are in no order. A stale search leaves out cold contexts. Throws ApiError raft_unavailable. */
   async find({ groups, marks }: MarkQuery, consistency: Consistency): Promise<MarkHit[]> {
     if (marks.length === 0) return [];
-    const { router, timeoutMs } = this.#options;
-    const deadline = performance.now() + timeoutMs;
-    const found = await readGroups(
-      router,
-      { groups, deadline },
-      {
-        here: (some) => this.#findHere({ groups: some, marks, consistency }, deadline),
-        there: async (node, some, waitMs) => {
-          const request = { groups: some, marks, consistency };
-          return (await this.#requests.send(node, request, waitMs)).hits;
-        },
-      },
-    );
-    const hits = found.flat();
+    const deadline = performance.now() + this.#options.timeoutMs;
+    const parts = await this.#read.parts({ marks, consistency }, { groups, deadline });
+    const hits = parts.flatMap((part) => part.hits);
     return hits.length > 0 || consistency !== 'stale' ? hits : this.#findAtPeers({ groups, marks });
   }
 
@@ -71,7 +56,7 @@ export class Marks {
     const searches = network.up().map(async (node) => {
       const hosted = groups.filter((group) => router.hostsOf(group).includes(node));
       const request = { groups: hosted, marks, consistency: 'stale' } as const;
-      const { hits } = await this.#requests.send(node, request, PEER_MS);
+      const { hits } = await this.#read.partOf(node, request, PEER_MS);
       if (hits.length > 0) resolve(hits);
     });
     void Promise.allSettled(searches).then(() => resolve([]));
