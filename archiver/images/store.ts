@@ -1,4 +1,5 @@
 /** Stores images, and deletes those that are outdated. */
+import { pages } from '../../src/base/pages.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { incarnationOf, type Rows } from '../../src/contexts/records/index.ts';
 import type { Written } from '../positions/group-writer.ts';
@@ -24,6 +25,8 @@ const OUTDATED = `
 SELECT context_id AS context, image::float8 FROM fastpaca_images i
 WHERE outdated_at < now() - interval '${OUTDATED_KEPT}' AND (context_id, image) > ($1, $2)
 ORDER BY context_id, i.image LIMIT ${PAGE}`;
+
+type ImageKey = Omit<ImageName, 'digest'>;
 
 /** An image that Postgres has committed. Its rows may leave the nodes once `written` is settled. */
 export interface StoredImage extends ImageName {
@@ -99,21 +102,22 @@ export class ImageStore {
   /** Deletes the outdated images of the contexts led here. After a restore, a header may name one again. */
   async deleteOutdated(): Promise<void> {
     const { reads, writers } = this.#options;
-    for (let after = { context: '', image: 0 }; ;) {
-      const { rows } = await reads.query<typeof after>(OUTDATED, [after.context, after.image]);
-      for (const found of rows) {
-        after = found;
+    const outdated = pages<ImageKey>(PAGE, async (last) => {
+      const after = [last?.context ?? '', last?.image ?? 0];
+      return (await reads.query<ImageKey>(OUTDATED, after)).rows;
+    });
+    for await (const page of outdated) {
+      for (const found of page) {
         const writer = writers.of(groupOf(found.context));
         if (writer?.repair !== null) continue;
         if (await this.#isNeeded(found)) continue;
         await writers.transact([writer], (client) => deleteImage(client, found));
       }
-      if (rows.length < PAGE) return;
     }
   }
 
   /** A salvage needs the former images of a context of which Postgres has lost something. */
-  async #isNeeded({ context, image }: Omit<ImageName, 'digest'>): Promise<boolean> {
+  async #isNeeded({ context, image }: ImageKey): Promise<boolean> {
     const { reads, rowsOf } = this.#options;
     if (rowsOf(context).header(context)?.cold?.image === image) return true;
     return (await findLosses(reads, headersOf([context], rowsOf), rowsOf)).length > 0;

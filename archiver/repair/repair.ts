@@ -4,6 +4,7 @@
  * The flush loop calls `step` in its pauses, and flushes a group only when its repair is done.
  * Postgres has the repairs that are due, so one begins again after a failure, or under a new leader.
  */
+import { pages } from '../../src/base/pages.ts';
 import { archiveErasure } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
 import { eraseAll } from '../erasures.ts';
@@ -89,8 +90,9 @@ export class Repair {
   async *#repairGroup(writer: GroupWriter): AsyncGenerator<void> {
     const { node, writers } = this.#options;
     const client = provedClient(writers, [writer]);
-    for (let from = {}; ;) {
-      const page = await node.storage.contexts(writer.group, { ...from, limit: PAGE });
+    const readAfter = (last?: { context: string }) =>
+      node.storage.contexts(writer.group, { ...(last && { after: last.context }), limit: PAGE });
+    for await (const page of pages(PAGE, readAfter)) {
       const contexts = page.map(({ context }) => context);
       const differing = await this.#differing(writer, contexts);
       for (const context of writer.repair === 'adoption' ? differing : []) {
@@ -108,9 +110,7 @@ export class Repair {
         yield* new ContextRepair(client, context, this.#options).run();
         yield;
       }
-      if (page.length < PAGE) break;
-      from = { after: contexts.at(-1) };
-      yield;
+      if (page.length === PAGE) yield;
     }
     const finish = async (last: Queryable): Promise<void> => {
       await last.query(DONE, [writer.group]);

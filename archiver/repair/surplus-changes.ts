@@ -5,6 +5,7 @@
  * A row that differs is deleted if the nodes have their own copy. A message of which they have none
  * stays, unless it is of another life or a later version. So does an image that a salvage may need.
  */
+import { pages } from '../../src/base/pages.ts';
 import {
   CostRows,
   decodeCompaction,
@@ -166,15 +167,13 @@ async function* compactionChanges(compared: Compared): AsyncGenerator<Change> {
   const { db, context } = compared;
   const differs = (rows: Rows, { version, stampMs }: ArchivedCompaction): boolean =>
     decodeCompaction(rows.get('compaction', context, version))?.stampMs !== stampMs;
-  for (let after: number | undefined = -1; after !== undefined;) {
-    const page: ArchivedCompaction[] = (
-      await db.query<ArchivedCompaction>(COMPACTIONS, [context, after])
-    ).rows;
+  const readAfter = async (last?: ArchivedCompaction) =>
+    (await db.query<ArchivedCompaction>(COMPACTIONS, [context, last?.version ?? -1])).rows;
+  for await (const page of pages(PAGE, readAfter)) {
     const surplus = await surplusAmong(page, compared, differs);
     const versions = surplus.map(({ version }) => version);
     if (versions.length > 0)
       yield statement(DELETE_COMPACTIONS, [context, versions], { compactions: versions.length });
-    after = page[PAGE - 1]?.version;
   }
 }
 
@@ -210,14 +209,13 @@ async function* callChanges(compared: Compared): AsyncGenerator<Change> {
     if (own?.usage.version !== version) return true;
     return own.stampMs !== stampMs || tokensOf(own.usage) < tokens;
   };
-  for (let after: number[] | undefined = [-1, 0]; after !== undefined;) {
-    const page: ArchivedCall[] = (await db.query<ArchivedCall>(CALLS, [context, ...after])).rows;
+  const readAfter = async (last?: ArchivedCall) =>
+    (await db.query<ArchivedCall>(CALLS, [context, last?.version ?? -1, last?.ordinal ?? 0])).rows;
+  for await (const page of pages(PAGE, readAfter)) {
     const surplus = await surplusAmong(page, compared, differs);
     const keys = [surplus.map(({ version }) => version), surplus.map(({ ordinal }) => ordinal)];
     if (surplus.length > 0)
       yield statement(DELETE_CALLS, [context, ...keys], { calls: surplus.length });
-    const last = page[PAGE - 1];
-    after = last && [last.version, last.ordinal];
   }
 }
 

@@ -4,6 +4,7 @@
  * gone, and gets the versions that the nodes know.
  */
 import { hash } from 'node:crypto';
+import { pages } from '../../src/base/pages.ts';
 import {
   Cuts,
   decodeMessageRow,
@@ -76,8 +77,9 @@ interface OwnEdit extends Pick<Edit, 'version' | 'count'> {
 export async function* messageChanges(compared: Compared): AsyncGenerator<Change> {
   const { db, context, isForeign } = compared;
   const upto = isForeign ? 0 : compared.seq;
-  for (let after: number | undefined = 0; after !== undefined;) {
-    const page: Found[] = (await db.query<Found>(MESSAGES, [context, after, upto])).rows;
+  const readAfter = async (last?: Found) =>
+    (await db.query<Found>(MESSAGES, [context, last?.seq ?? 0, upto])).rows;
+  for await (const page of pages(PAGE, readAfter)) {
     const { deleted, removals, edits } =
       (await readOwn(compared, (rows) => planOf(page, compared, rows))) ??
       planOf(page, compared, null);
@@ -87,7 +89,6 @@ export async function* messageChanges(compared: Compared): AsyncGenerator<Change
     if (removals.length > 0) yield statement(SET_REMOVALS, [context, ...columns]);
     for (const edit of edits)
       yield { deletes: {}, apply: (client) => setEdit(client, compared, edit) };
-    after = page[PAGE - 1]?.seq;
   }
 }
 

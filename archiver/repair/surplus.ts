@@ -3,6 +3,7 @@
  * archive was another cluster's. The group's flushes are paused meanwhile. The row of `contexts`
  * changes last, so that a run after a crash finds what is left.
  */
+import { pages } from '../../src/base/pages.ts';
 import { BY_INDEX, type Queryable } from '../postgres.ts';
 import { changesFor, compare, summariesOf, type SurplusNode } from './surplus-changes.ts';
 
@@ -43,15 +44,13 @@ export async function* deleteUnknown(
   groups: ReadonlyMap<number, Queryable>,
   node: SurplusNode,
 ): AsyncGenerator<void> {
-  for (let after: string | undefined = ''; after !== undefined;) {
-    const ids: string[] = await archivedIds(db, after, PAGE);
+  for await (const ids of pages<string>(PAGE, (last) => archivedIds(db, last ?? '', PAGE))) {
     for (const [group, own] of Map.groupBy(ids, (id) => node.groupOf(id))) {
       const client = groups.get(group);
       if (client === undefined) continue;
       const unknown = own.filter((id) => node.rowsOf(id).header(id) === undefined);
       if (unknown.length > 0) await deleteContexts(client, unknown);
     }
-    after = ids[PAGE - 1];
     yield;
   }
 }

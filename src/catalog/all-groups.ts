@@ -3,8 +3,7 @@ import type { Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
-import { hedge } from '../base/hedge.ts';
-import { PeerRequests, type PeerNetwork, type RequestKind } from '../transport/index.ts';
+import { hedge, PeerRequests, type PeerNetwork, type RequestKind } from '../transport/index.ts';
 
 export type GroupRouter = Pick<Router, 'hosts' | 'hostsOf' | 'barrier'>;
 

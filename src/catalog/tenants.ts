@@ -31,6 +31,7 @@ import type { IndexReader } from './indexes/indexes.ts';
 import { unattributedList } from './indexes/layout.ts';
 import { findByTime } from './time-order.ts';
 import { inTurns } from '../base/in-turns.ts';
+import { pages } from '../base/pages.ts';
 
 /** Contexts of each group that one round of an erasure purges, and purges at a time. */
 const IDS_PER_GROUP = 32;
@@ -298,24 +299,23 @@ function fenceHashes(tenant: string, filter: Filter | undefined): number[] {
 async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
   const index = GroupTerms.read(rows, group, terms);
   if (index === null && terms.length > 0) return [];
+  const candidates = pages<{ id: string; matches: boolean }>(READ_ROWS, async (last) => {
+    const range = { ...(last && { after: last.id }), prefix, descending: false, limit: READ_ROWS };
+    if (index !== null) {
+      const indexed = await index.contexts({ ...range, scope: { prefix } });
+      return indexed.map((id) => ({ id, matches: hasTerms(rowsOf(rows, group), id, terms) }));
+    }
+    return (await rows.contexts(group, range)).map(({ context, header }) => ({
+      id: context,
+      matches: decoded(decodeListedHeader(header)).status !== 'purged',
+    }));
+  });
   const ids: string[] = [];
-  for (let from: { after?: string } = {}; ;) {
-    const range = { ...from, prefix, descending: false, limit: READ_ROWS };
-    const read =
-      index === null
-        ? (await rows.contexts(group, range)).map(({ context, header }) => ({
-            id: context,
-            matches: decoded(decodeListedHeader(header)).status !== 'purged',
-          }))
-        : (await index.contexts({ ...range, scope: { prefix } })).map((id) => ({
-            id,
-            matches: hasTerms(rowsOf(rows, group), id, terms),
-          }));
-    ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
-    const last = read[READ_ROWS - 1];
-    if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);
-    from = { after: last.id };
+  for await (const page of candidates) {
+    ids.push(...page.filter(({ matches }) => matches).map(({ id }) => id));
+    if (ids.length >= IDS_PER_GROUP) break;
   }
+  return ids.slice(0, IDS_PER_GROUP);
 }
 
 /** Of the filter's person. Other terms are ignored, because the metadata may have changed since. */

@@ -3,6 +3,7 @@
  * so the event loop runs between pages. A page continues after the last row of the one before.
  */
 import type { GroupId } from '../../raft/types.ts';
+import { pages } from '../base/pages.ts';
 import { decodeConfig, decodeHeader } from '../contexts/index.ts';
 import type { ContextHeader, RowKey, Rows, Table } from '../contexts/index.ts';
 import type { ContextRow, ListTable } from './row-scans.ts';
@@ -66,16 +67,4 @@ export function keyPages(
   return pages<RowKey>(limit, (last) =>
     storage.keys(group, table, context, { after: last ?? after, limit }),
   );
-}
-
-/** Ends after the first page that is not full. */
-async function* pages<T>(
-  limit: number,
-  readAfter: (last: T | undefined) => Promise<readonly T[]>,
-): AsyncGenerator<readonly T[]> {
-  let page: readonly T[] = [];
-  do {
-    page = await readAfter(page.at(-1));
-    yield page;
-  } while (page.length >= limit);
 }

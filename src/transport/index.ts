@@ -6,6 +6,7 @@ export { NoCommonKeyError, PEER_PATH, PeerDialer, PeerDoor, PeerKeys } from './c
 export { ClusterClock, MACHINE_TIME } from './clock.ts';
 export { asBoolean, asCount, asList, asNullable, asObject, asOptional, asString, asText, decodeDocument, DocumentError, encodeDocument, type Decoder } from './documents.ts';
 export { FENCED_FACT, isPermanent, readFenced, StoreFence } from './fencing.ts';
+export { hedge } from './hedge.ts';
 export { asFormats, asFoundingRecord, asMembers, CHECKPOINT_FACT, checkStoredName, compareNames, IdentityError, MEMBER_FIELDS, openIdentity, readFact, readFounded, recordDigest, renewIdentity, storedIdentity, writeFounded } from './identity.ts';
 export type { Formats, FoundingRecord, Member, NodeIdentity } from './identity.ts';
 export { LINK_PATH, readRefusal } from './link-dialer.ts';

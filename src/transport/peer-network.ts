@@ -1,6 +1,6 @@
 /** Network between nodes: its interface, and typed requests over it with one codec for replies and errors. */
 import { ApiError } from '../base/errors.ts';
-import { hedge } from '../base/hedge.ts';
+import { hedge } from './hedge.ts';
 
 export const RequestKind = {
   /** A command for the leader of its group; the only kind with a codec of its own (replication/proposal-codec.ts). */
