@@ -51,11 +51,7 @@ export class LruCache<T> {
     this.#size += size - entry.size;
     entry.value = value;
     entry.size = size;
-    while (this.#size > this.#sizeMax && this.#oldest !== null) {
-      const { key: oldest, value: evicted } = this.#oldest;
-      this.delete(oldest);
-      this.evicted(oldest, evicted);
-    }
+    while (this.#size > this.#sizeMax && this.#oldest !== null) this.delete(this.#oldest.key);
   }
 
   delete(key: string): void {
@@ -71,11 +67,6 @@ export class LruCache<T> {
     this.#size = 0;
     this.#oldest = null;
     this.#newest = null;
-  }
-
-  /** Called for each value that had to make room. */
-  protected evicted(_key: string, _value: T): void {
-    // Nothing to do by default.
   }
 
   #link(entry: Entry<T>): void {

@@ -1,112 +1,15 @@
 /**
  * Per-node cache of the context state that apply and reads use: one entry a context, one LRU, one budget in bytes. It holds only
- * what the rows say, so any entry can be evicted at any time; a compact copy of its header and settings stays.
+ * what the rows say, so any entry can be evicted at any time.
  */
 import type { GroupId } from '../../raft/types.ts';
 import { LruCache } from '../base/lru-cache.ts';
-import { type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, isCold, MessageHeads, MessageIds, type Outcome, type RowKey, type Write } from '../contexts/index.ts';
+import { type ContextConfig, type ContextHeader, isCold, MessageHeads, MessageIds, type Outcome, type RowKey, type Write } from '../contexts/index.ts';
 import type { KeyedRow } from '../storage/index.ts';
 import { isFiltered, KeyFilter, type FilteredTable } from './key-filter.ts';
 import { isOfCalls, RecentRows } from './recent-rows.ts';
 
-/** A slot holds the lengths of id, header and settings, a byte each, then the three. Longer ones are not cached. */
-const SLOT_BYTES = 128;
-const LENGTHS_BYTES = 3;
-const SET_SLOTS = 8;
-const NO_SLOTS = Buffer.alloc(0);
-
-export interface PackedContext {
-  readonly header: ContextHeader;
-  readonly config: ContextConfig;
-}
-
-/**
- * Second level of the cache: headers and settings of evicted contexts as their rows, outside the heap, where a million of them
- * cost the garbage collector nothing. A hash table of fixed slots, in sets; a full set replaces one of its slots.
- */
-export class PackedContexts {
-  private readonly sets: number;
-  /** Empty until the first context comes. */
-  private slots = NO_SLOTS;
-  /** Start of each slot of each set; 0: it has none yet. Slots are given out in order, so only the used ones take memory. */
-  private starts = new Uint32Array(0);
-  private lastStart = 0;
-  private nextReplaced = 0;
-
-  /** `bytesMax`: one set at least. */
-  constructor(bytesMax: number) {
-    this.sets = Math.max(1, Math.floor(bytesMax / (SET_SLOTS * SLOT_BYTES)));
-  }
-
-  get(context: string): PackedContext | null {
-    const at = this.find(Buffer.from(context));
-    if (at < 0) return null;
-    const [idLength = 0, headerLength = 0, configLength = 0] = this.slots.subarray(at, at + LENGTHS_BYTES);
-    const headerAt = at + LENGTHS_BYTES + idLength;
-    const configAt = headerAt + headerLength;
-    const header = decodeHeader(this.slots.subarray(headerAt, configAt));
-    const config = decodeConfig(this.slots.subarray(configAt, configAt + configLength));
-    return header === null || config === null ? null : { header, config };
-  }
-
-  /** Replaces the copy of the context; null only removes it. */
-  set(context: string, packed: PackedContext | null): void {
-    const id = Buffer.from(context);
-    const old = this.find(id);
-    if (old >= 0) this.slots[old] = 0;
-    const rows = packed === null ? [] : [id, encodeHeader(packed.header), encodeConfig(packed.config)];
-    if (rows.length === 0 || rows.reduce((sum, { length }) => sum + length, LENGTHS_BYTES) > SLOT_BYTES) return;
-    if (this.slots === NO_SLOTS) {
-      this.starts = new Uint32Array(this.sets * SET_SLOTS);
-      this.slots = Buffer.from(new ArrayBuffer((this.starts.length + 1) * SLOT_BYTES));
-      this.lastStart = 0;
-    }
-    let slot = this.freeSlot(this.setOf(id));
-    this.slots.set(rows.map(({ length }) => length), slot);
-    slot += LENGTHS_BYTES;
-    for (const row of rows) {
-      this.slots.set(row, slot);
-      slot += row.length;
-    }
-  }
-
-  clear(): void {
-    this.slots = NO_SLOTS;
-  }
-
-  private freeSlot(set: number): number {
-    for (let i = set; i < set + SET_SLOTS; i++) {
-      const at = (this.starts[i] ||= this.lastStart += SLOT_BYTES);
-      if (this.slots[at] === 0) return at;
-    }
-    this.nextReplaced = (this.nextReplaced + 1) % SET_SLOTS;
-    return this.starts[set + this.nextReplaced] ?? 0;
-  }
-
-  /** Start of the slot of an id; -1: it has none. */
-  private find(id: Buffer): number {
-    if (this.slots === NO_SLOTS) return -1;
-    const set = this.setOf(id);
-    for (let i = set; i < set + SET_SLOTS; i++) {
-      const at = this.starts[i] ?? 0;
-      if (at === 0) break;
-      const start = at + LENGTHS_BYTES;
-      if (this.slots[at] === id.length && this.slots.compare(id, 0, id.length, start, start + id.length) === 0) return at;
-    }
-    return -1;
-  }
-
-  /** Index in `starts` of the set of an id, by FNV-1a. */
-  private setOf(id: Uint8Array): number {
-    let hash = 0x811c9dc5;
-    for (const byte of id) hash = Math.imul(hash ^ byte, 0x01000193);
-    return (((hash ^ (hash >>> 15)) >>> 0) % this.sets) * SET_SLOTS;
-  }
-}
-
 const CACHE_BYTES_MAX = 96 * 1024 * 1024;
-/** A million contexts. */
-const PACKED_BYTES_MAX = 128 * 1024 * 1024;
 /** An entry with its decoded header and settings, lists and texts aside. */
 const ENTRY_BYTES = 1536;
 /** An entry that says there is no such context. */
@@ -190,29 +93,22 @@ export class CachedContext {
 
 export class ContextCache extends LruCache<CachedContext> {
   readonly recent: RecentRows;
-  private readonly packed: PackedContexts;
 
-  constructor(bytesMax = CACHE_BYTES_MAX, packedBytesMax = PACKED_BYTES_MAX) {
+  constructor(bytesMax = CACHE_BYTES_MAX) {
     super(bytesMax, (entry) => entry.size);
     this.recent = new RecentRows(bytesMax * RECENT_SHARE);
-    this.packed = new PackedContexts(packedBytesMax);
-  }
-
-  protected override evicted(context: string, { header, config }: CachedContext): void {
-    this.packed.set(context, header === undefined || header === null || config === undefined ? null : { header, config });
   }
 
   override clear(): void {
     super.clear();
     this.recent.clear();
-    this.packed.clear();
   }
 
   /** The entry of `context`, a new one if need be. Call `keep` after adding to it. */
   entry(context: string): CachedContext {
     let entry = this.get(context);
     if (entry === undefined) {
-      entry = Object.assign(new CachedContext(), this.packed.get(context));
+      entry = new CachedContext();
       this.keep(context, entry);
     }
     return entry;
@@ -220,8 +116,7 @@ export class ContextCache extends LruCache<CachedContext> {
 
   /** The settings of a context, if they are cached. Adds no entry. */
   configOf(context: string): ContextConfig | undefined {
-    const entry = this.get(context);
-    return entry === undefined ? this.packed.get(context)?.config : entry.config;
+    return this.get(context)?.config;
   }
 
   heads(context: string): MessageHeads {

@@ -7,16 +7,16 @@ import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { COMMAND_FORMAT, encodeCommand, setStamp, type Command } from '../../src/contexts/index.ts';
 import { archiveState, archiveStateWrite } from '../../src/contexts/records/index.ts';
-import { ContextCache, PackedContexts } from '../../src/replication/context-cache.ts';
+import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
-import { created, append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
+import { append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
 import { MemoryStorage, PlainRows } from './memory-storage.ts';
 
 const CONTEXTS = ['a', 'b', 'c', 'd', ...Array.from({ length: 36 }, (_, i) => `e${i}`)];
 
-function machineWith(bytesMax?: number, packedBytesMax?: number): { readonly storage: MemoryStorage; readonly machine: Machine; readonly run: (command: Command) => unknown } {
+function machineWith(bytesMax?: number): { readonly storage: MemoryStorage; readonly machine: Machine; readonly run: (command: Command) => unknown } {
   const storage = new MemoryStorage();
-  const machine = new Machine(storage, (_, reason) => assert.fail(reason), new ContextCache(bytesMax, packedBytesMax));
+  const machine = new Machine(storage, (_, reason) => assert.fail(reason), new ContextCache(bytesMax));
   const run = (command: Command): unknown => machine.apply(groupOf(command.context), { term: 1, index: 1, type: EntryType.normal, data: Buffer.from(encodeCommand(command, COMMAND_FORMAT)) });
   return { storage, machine, run };
 }
@@ -39,9 +39,9 @@ const command: fc.Arbitrary<Command> = fc
 
 it('changes no answer and no row, whatever it evicts', () => {
   fc.assert(
-    fc.property(fc.array(command, { maxLength: 60, size: 'max' }), fc.constantFrom([200_000, 0], [0, 0], [0, 30_000], [4000, 1024], [4000, 100_000]), (commands, sizes) => {
+    fc.property(fc.array(command, { maxLength: 60, size: 'max' }), fc.constantFrom(200_000, 4000, 0), (commands, bytesMax) => {
       const plain = new PlainRows();
-      const { storage, machine, run } = machineWith(...sizes);
+      const { storage, machine, run } = machineWith(bytesMax);
       for (const given of commands) {
         assert.deepEqual(run(given), plain.run(given, 0).reply);
         for (const context of CONTEXTS) {
@@ -107,26 +107,6 @@ it('looks up no new call id or idempotency key, also after an eviction', async (
   machine.cache.clear();
   await readsOf(5);
   assert.equal(await readsOf(20), 0);
-});
-
-it('takes memory for the evicted contexts that it has, not for all that would fit', () => {
-  const rows = created();
-  const context = { header: rows.header('c') ?? assert.fail(), config: rows.config('c') ?? assert.fail() };
-  const packed = new PackedContexts(1024 * 1024 * 1024);
-  const before = process.memoryUsage.rss();
-  // A page for each of them would be 190 MiB.
-  for (let i = 0; i < 50_000; i++) packed.set(`c${i}`, context);
-  const grown = process.memoryUsage.rss() - before;
-  assert.ok(grown < 120 * 1024 * 1024, `${grown} bytes`);
-  for (let i = 0; i < 50_000; i += 1000) assert.deepEqual(packed.get(`c${i}`)?.header, context.header);
-});
-
-it('keeps header and settings of evicted contexts', () => {
-  const { storage, run } = machineWith(0, 1024 * 1024);
-  for (const context of CONTEXTS) run({ ...put(), context });
-  const before = storage.reads;
-  for (const context of CONTEXTS) run({ ...append([user()]), context });
-  assert.equal(storage.reads, before);
 });
 
 it('drops all of a purged context, rendered texts too', () => {

@@ -24,7 +24,7 @@ export class CachingRows extends MemoryRows {
 
   constructor(bytesMax?: number) {
     super();
-    this.cache = new ContextCache(bytesMax, 2048);
+    this.cache = new ContextCache(bytesMax);
   }
 
   heads(context: string): MessageHeads {
