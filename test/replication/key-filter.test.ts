@@ -2,7 +2,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import { HASHES_MAX, KeyFilter, type KeyScan } from '../../src/replication/key-filter.ts';
+import fc from 'fast-check';
+import { IDLE_WRITES_MAX, KeyFilter, type KeyScan } from '../../src/replication/key-filter.ts';
+import { Machine } from '../../src/replication/machine.ts';
+import { MemoryStorage } from './memory-storage.ts';
 
 const named = (count: number): string[] =>
   Array.from({ length: count }, (_, i) => `k${String(i).padStart(6, '0')}`);
@@ -43,18 +46,70 @@ it('denies nothing after a failed scan', async () => {
   assert.equal(filter.lacks('new'), false);
 });
 
-it('forgets deleted keys once it is full', async () => {
+it('grows and forgets deleted keys once it is full', async () => {
   const filter = new KeyFilter(true);
-  for (const key of named(HASHES_MAX + 100)) filter.add(key);
-  assert.equal(filter.lacks('k000001'), false);
-  await miss(filter, scanOf(['k000001']), 8);
-  assert.deepEqual([filter.lacks('k000001'), filter.lacks('k000002')], [false, true]);
+  const keys = named(6000);
+  for (const key of keys) filter.add(key);
+  const deleted = keys.splice(5000);
+  await miss(filter, scanOf(keys), 30);
+  assert.ok(!keys.some((key) => filter.lacks(key)));
+  assert.ok(deleted.filter((key) => filter.lacks(key)).length > 970);
+  await miss(filter, () => assert.fail('scanned again'), 8);
 });
 
-it('stops scanning a context with too many keys', async () => {
+it('drops a scan that no miss continues', async () => {
   const filter = new KeyFilter(false);
-  await miss(filter, scanOf(named(HASHES_MAX + 1000)), 300);
-  await miss(filter, () => assert.fail('scanned again'), 8);
-  assert.equal(filter.lacks('k000001'), false);
+  await miss(filter, scanOf(named(1000)), 5);
+  for (const key of named(IDLE_WRITES_MAX + 1)) filter.add(key);
   assert.equal(filter.size, new KeyFilter(false).size);
 });
+
+it('never denies a stored key, in any order of writes, deletes and pages', async () => {
+  const writes = fc.constantFrom(1, 20, 200, IDLE_WRITES_MAX + 50);
+  const step = fc.oneof(writes, fc.constantFrom('miss', 'page'), fc.constantFrom('miss', 'delete'));
+  const steps = fc.array(step, { maxLength: 30, size: 'max' });
+  const property = fc.asyncProperty(fc.constantFrom(0, 10, 600), steps, async (count, given) => {
+    let stored = named(count);
+    let written = 0;
+    const filter = new KeyFilter(count === 0);
+    // As an iterator, it sees the rows as of its call.
+    const scan: KeyScan = ({ after, limit }) =>
+      turn(
+        stored
+          .filter((key) => after === null || key > after)
+          .sort()
+          .slice(0, limit),
+      );
+    for (const action of given) {
+      if (typeof action === 'number') {
+        const keys = Array.from({ length: action }, () => `a${written++}`);
+        stored.push(...keys);
+        for (const key of keys) filter.add(key);
+      }
+      if (action === 'miss') filter.noteMiss(scan);
+      if (action === 'page') await turn();
+      if (action === 'delete') stored = stored.slice(-100);
+      assert.equal(
+        stored.find((key) => filter.lacks(key)),
+        undefined,
+      );
+    }
+  });
+  await fc.assert(property, { numRuns: 50, seed: 1, endOnFailure: true });
+});
+
+for (const event of ['restored', 'forget'] as const) {
+  it(`spares lookups of missing marks, and finds the marks of new rows after ${event}`, async () => {
+    const storage = new MemoryStorage();
+    const machine = new Machine(storage, (_, reason) => assert.fail(reason));
+    for (const key of named(50)) {
+      machine.rows(0).get('mark', '', key);
+      await turn();
+    }
+    assert.equal(storage.reads, 4);
+    const value = Uint8Array.of(1);
+    storage.put(0, { table: 'mark', context: '', key: 'new', value });
+    machine[event](0);
+    assert.deepEqual(machine.rows(0).get('mark', '', 'new'), value);
+  });
+}
