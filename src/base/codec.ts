@@ -401,6 +401,21 @@ export function withOptional<T extends object, const Name extends string, V>(bas
   };
 }
 
+type OptionalFields = Readonly<Record<string, readonly [number: number, codec: Codec<unknown>]>>;
+type OptionalValuesOf<F extends OptionalFields> = { readonly [K in keyof F]?: ValueOf<F[K][1]> };
+
+/** As withOptional, for a table of fields. The last one is stored first, so their order must not change. */
+export function withOptionals<T extends object, F extends OptionalFields>(base: Codec<T>, fields: F): Codec<T & OptionalValuesOf<F>> {
+  const names = new Map<number, string>();
+  let codec = base;
+  for (const [name, [number, field]] of Object.entries(fields)) {
+    if (names.has(number)) throw new Error(`the optional fields ${names.get(number)} and ${name} both have the number ${number}`);
+    names.set(number, name);
+    codec = withOptional(codec, name, field, number);
+  }
+  return codec;
+}
+
 /** As withOptional, with the field at the end. Only for the whole value of a row. */
 export function withTrailing<T extends object, const Name extends string, V>(base: Codec<T>, name: Name, field: Codec<V>): Codec<T & { readonly [K in Name]?: V }> {
   return {

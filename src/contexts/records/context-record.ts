@@ -3,13 +3,12 @@
  * new setting or header field is a field here, with its default and its bounds.
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
-import type { Pace } from './budget.ts';
 import { fittedBudget, MODEL_FIT, NO_BUDGET } from './calls/model-fit.ts';
 import { APP_LINK, linkAfter } from './calls/app-link.ts';
 import { OWNERSHIP } from './people/ownership.ts';
 import { CLAIM } from './claims.ts';
-import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
-import type { Codec, ValueOf } from '../../base/codec.ts';
+import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withOptionals, withTrailing } from '../../base/codec.ts';
+import type { ValueOf } from '../../base/codec.ts';
 import { SUMMARY_STATE } from './summary.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
@@ -204,37 +203,49 @@ export interface LostPart extends ValueOf<typeof LOST_PART> {}
 /** `clearedSeq`: a `clear` has since erased the messages up to here, so nobody misses them. */
 const LOST = record({ ...LOST_FIELDS, clearedSeq: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly taskOrderSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string; readonly changeIndex?: number; readonly notesDepartures?: boolean }> {
-  const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
-  const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
-  const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
-  // The purge was of an unfinished restore, whose calls were in no sum. Needs CALL_FORMAT.
-  const withPurge = withOptional(withTimes, 'wasUnfinished', BOOL, 8);
-  // The store chose the id. Needs FACTS_FORMAT.
-  const withOwnId = withOptional(withPurge, 'hasOwnId', BOOL, 15);
-  // The last message that a fork has from its source. Needs FACTS_FORMAT.
-  const withCopies = withOptional(withOwnId, 'copiedSeq', UINT, 9);
-  // Of a purged context, for the calls that the purge did not move at once (ledger.ts). Needs FACTS_FORMAT.
-  const withLedger = withOptional(withCopies, 'appLedger', STRING, 12);
-  // Ranges of seqs (branches.ts). Needs FACTS_FORMAT.
-  const withBranches = withOptional(withLedger, 'branches', ASCENDING, 16);
-  // The first version whose window keeps tasks (first-messages.ts). The first turn of FACTS_FORMAT sets it.
-  const withTasks = withOptional(withBranches, 'tasksSince', UINT, 17);
-  // The first version whose tasks leave in order (tasks.ts). The first turn of POSITION_FORMAT sets it.
-  const withTaskOrder = withOptional(withTasks, 'taskOrderSince', UINT, 27);
-  // See src/messages/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it.
-  const withKey = withOptional(withTaskOrder, 'checksumKey', STRING, 18);
-  // `salvagedVersion`: all messages got a version above it (salvage/rebuild.ts). Both need POSITION_FORMAT.
-  const withLosses = withOptional(withOptional(withKey, 'lost', LOST, 19), 'salvagedVersion', UINT, 20);
-  // Of a purged context: the first of its family, so that the family can still be erased. Needs POSITION_FORMAT.
-  const withRoot = withOptional(withLosses, 'root', STRING, 21);
-  // The Raft index of the last change (commands/change-index.ts). Needs POSITION_FORMAT.
-  const withChange = withOptional(withRoot, 'changeIndex', UINT, 22);
-  // Of a purged context: people/departures.ts has, or gets, all who had a share. Needs ROOM_FORMAT.
-  const withDepartures = withOptional(withChange, 'notesDepartures', BOOL, 23);
-  // `warmedAt`: when `cold` was removed last. Both need FACTS_FORMAT.
-  return withOptional(withOptional(withDepartures, 'warmedAt', UINT, 10), 'cold', COLD, 11);
-}
+/** Number and codec of each optional field of the header. The numbers and the order are part of the stored format. */
+const OPTIONAL_FIELDS = {
+  /** Only under a policy with `cache`. */
+  pace: [0, PACE],
+  rules: [1, RULES],
+  restoring: [2, RESTORING],
+  restored: [3, RESTORED],
+  imported: [4, IMPORTED],
+  /** See skip-versions.ts. */
+  skipTo: [5, UINT],
+  summary: [6, SUMMARY_STATE],
+  lastMessageAt: [7, UINT],
+  /** The purge was of an unfinished restore, whose calls were in no sum. Needs CALL_FORMAT. */
+  wasUnfinished: [8, BOOL],
+  /** The store chose the id. Needs FACTS_FORMAT. */
+  hasOwnId: [15, BOOL],
+  /** The last message that a fork has from its source. Needs FACTS_FORMAT. */
+  copiedSeq: [9, UINT],
+  /** Of a purged context, for the calls that the purge did not move at once (ledger.ts). Needs FACTS_FORMAT. */
+  appLedger: [12, STRING],
+  /** Ranges of seqs (branches.ts). Needs FACTS_FORMAT. */
+  branches: [16, ASCENDING],
+  /** The first version whose window keeps tasks (first-messages.ts). The first turn of FACTS_FORMAT sets it. */
+  tasksSince: [17, UINT],
+  /** The first version whose tasks leave in order (tasks.ts). The first turn of POSITION_FORMAT sets it. */
+  taskOrderSince: [27, UINT],
+  /** See src/messages/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it. */
+  checksumKey: [18, STRING],
+  /** Needs POSITION_FORMAT. */
+  lost: [19, LOST],
+  /** All messages got a version above it (salvage/rebuild.ts). Needs POSITION_FORMAT. */
+  salvagedVersion: [20, UINT],
+  /** Of a purged context: the first of its family, so that the family can still be erased. Needs POSITION_FORMAT. */
+  root: [21, STRING],
+  /** The Raft index of the last change (commands/change-index.ts). Needs POSITION_FORMAT. */
+  changeIndex: [22, UINT],
+  /** Of a purged context: people/departures.ts has, or gets, all who had a share. Needs ROOM_FORMAT. */
+  notesDepartures: [23, BOOL],
+  /** When `cold` was removed last. Needs FACTS_FORMAT. */
+  warmedAt: [10, UINT],
+  /** Needs FACTS_FORMAT. */
+  cold: [11, COLD],
+} as const;
 
 const BASE_CALL_MARKS = record({
   /** No call is newer. */
@@ -245,12 +256,12 @@ const BASE_CALL_MARKS = record({
 /** `corrected`: reports that replaced a stored call. From LIFE_FORMAT on. */
 const CALL_MARKS = withOptional(BASE_CALL_MARKS, 'corrected', UINT);
 
-/** `skipTo`: see skip-versions.ts. `pace`: only under a policy with `cache`. `costKeys`: only after a `model_call` (model-calls.ts). `callMarks`: only with them, from FLOOR_FORMAT on. */
-const HEADER = withTrailing(withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT })), 'callMarks', CALL_MARKS);
+/** `costKeys`: only after a `model_call` (model-calls.ts). `callMarks`: only with them, from FLOOR_FORMAT on. */
+const HEADER = withTrailing(withTrailing(withOptionals(BASE_HEADER, OPTIONAL_FIELDS), 'costKeys', record({ from: UINT, end: UINT })), 'callMarks', CALL_MARKS);
 export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
 export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED | 'lastMessageAt'>;
-export const decodeListedHeader = rowStart<ListedHeader>(withOptionals(record(LISTED)));
+export const decodeListedHeader = rowStart<ListedHeader>(withOptionals(record(LISTED), OPTIONAL_FIELDS));
 
 /**
  * `inserted_at` of the message that was appended last, never after `updatedAt`. A header stores it from LIFE_FORMAT on. Until
