@@ -31,7 +31,7 @@ export interface Meaning<Piece = NearPiece> {
 }
 
 export interface TurnMeaning extends Meaning {
-  /** The `turn` of a RecallNeed. Null: of any turn. */
+  /** `turnNameOf` a RecallNeed. Null: of any turn. */
   readonly turn: string | null;
 }
 

@@ -215,8 +215,8 @@ export interface RecallNeed extends Pick<RecallTurn, 'seq' | 'shown' | 'tokens'>
   readonly question: string;
   /** As an embedding model gets it. */
   readonly shortQuestion: string;
-  /** Names the question within its context, whatever else changes. */
-  readonly turn: string;
+  /** Differs between the contexts that have had this id. */
+  readonly life: string;
   /** Null unless messages have changed since the version of the read. */
   readonly atVersion: number | null;
 }

@@ -15,3 +15,4 @@ export {
   UNSPACED,
   withHeading,
 } from './summary-prompt.ts';
+export { turnNameOf } from './recall-need.ts';

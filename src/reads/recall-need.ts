@@ -54,8 +54,13 @@ export function needOf(read: WindowRead, header: ContextHeader, turn: RecallTurn
   const state = stateOf(header);
   const atVersion = header.editedVersion > view.version ? view.version : null;
   const key = digestOf([state, seq, shown, tokens, atVersion]);
-  const name = digestOf([header.createdAt, incarnationOf(header), seq, shortQuestion]);
-  return { key, state, seq, shown, tokens, question, shortQuestion, turn: name, atVersion };
+  const life = [header.createdAt, incarnationOf(header)].join();
+  return { key, state, seq, shown, tokens, question, shortQuestion, life, atVersion };
+}
+
+/** Names the question within its context, whatever else changes. */
+export function turnNameOf({ life, seq, shortQuestion }: RecallNeed): string {
+  return digestOf([life, seq, shortQuestion]);
 }
 
 function endsOf(text: string, lengthMax: number): string {

@@ -5,9 +5,9 @@ import { slices as timeSlices } from '../base/time-slices.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { type SearchThreads, type LogSlice, bytesOf, shared } from '../ranking/index.ts';
-import { decodeLines } from './recall-need.ts';
+import { decodeLines, turnNameOf } from './recall-need.ts';
 import { withoutMeaning, type Meaning, type WindowSelection } from '../queries/index.ts';
-import type { LinesQuery, Passages, RecallNeed, Recalled } from '../queries/index.ts';
+import type { LinesQuery, Passages, RecallNeed, Recalled, TurnMeaning } from '../queries/index.ts';
 
 /** The log is read and cached in blocks of so many seqs. */
 const BLOCK_SEQS = 256;
@@ -74,7 +74,8 @@ export class WindowRecall {
     const log = known instanceof CachedLog && known.state === state ? known : new CachedLog(state);
     const lacksMeaning = meaning !== undefined && log.recalled?.meaning === undefined;
     if (log.recalled?.key === key && !lacksMeaning) return log.recalled;
-    if (meaning === 'wanted' || (meaning?.turn ?? need.turn) !== need.turn) return null;
+    if (meaning === 'wanted') return null;
+    if (meaning !== undefined && !fitsTurn(meaning, need)) return null;
     const recalled = { ...(await this.#search({ ...need, meaning }, source, log)), key };
     // After an edit, the key tells the read that these are outdated.
     if (atVersion !== null || source.state() !== state) return recalled;
@@ -109,6 +110,12 @@ export class WindowRecall {
     if (found !== null) return { ...found.passages, meaning: meaning?.fields };
     return { ...NO_PASSAGES, meaning: meaning && withoutMeaning('unfinished').fields };
   }
+}
+
+/** False if another question has come since the comparison. */
+function fitsTurn({ turn }: TurnMeaning, need: RecallNeed): boolean {
+  const isOfAnyTurn = turn === null;
+  return isOfAnyTurn || turn === turnNameOf(need);
 }
 
 interface Reading {

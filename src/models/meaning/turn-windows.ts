@@ -12,7 +12,7 @@ import { minus } from '../../base/seq-ranges.ts';
 import { withoutMeaning } from '../../queries/index.ts';
 import type { AppLabels, Freshness, Meaning, ReadVerb, RecallNeed } from '../../queries/index.ts';
 import type { TurnMeaning } from '../../queries/index.ts';
-import type { Reads } from '../../reads/index.ts';
+import { turnNameOf, type Reads } from '../../reads/index.ts';
 import type { ContextService } from '../../service/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { QUESTION_MS, type Questions } from './questions.ts';
@@ -24,7 +24,8 @@ const COMPARISONS_MAX = 2;
 /** The longest wait for one comparison, which another node may make. */
 export const COMPARISON_MS = QUESTION_MS + 250;
 
-interface Turn extends Pick<RecallNeed, 'turn' | 'seq' | 'shown' | 'shortQuestion'> {
+interface Turn extends Pick<RecallNeed, 'seq' | 'shown' | 'shortQuestion'> {
+  readonly turn: string;
   readonly context: AppLabels & { readonly id: string };
 }
 
@@ -66,7 +67,8 @@ export class TurnWindows implements Reads {
   };
 
   async #meaningOf(id: string, need: RecallNeed, freshness: Freshness): Promise<TurnMeaning> {
-    const { turn, seq, shown, shortQuestion } = need;
+    const { seq, shown, shortQuestion } = need;
+    const turn = turnNameOf(need);
     const context = { ...(await this.#options.store.typed.info(id, freshness)), id };
     const asked = { context, turn, seq, shown, shortQuestion };
     return { ...(await this.#cached(asked, () => this.#ask(asked))), turn };
