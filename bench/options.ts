@@ -35,7 +35,6 @@ export const FLAGS = {
   env: repeated(settingOf, "NAME=VALUE, a setting of the store's nodes"),
   profile: PROFILE,
   out: optional(String, 'file for all measurements, as JSON'),
-  write: toggle('updates the tables and charts of turns and client in docs/benchmarks.md'),
 };
 
 /** Upper bounds of the axes with --quick, so that a scenario takes seconds. */
@@ -76,7 +75,6 @@ export function optionsOf(values: Values<typeof FLAGS>) {
     env: Object.fromEntries(values.env),
     profileDirectory: values.profile ?? null,
     out: values.out,
-    writesDocs: values.write,
   };
 }
 

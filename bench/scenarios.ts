@@ -20,8 +20,6 @@ export interface Scenario {
   readonly axes: Axes;
   /** Subjects that run beside the store, unless --against names others. */
   readonly others: readonly Subject[];
-  /** Plural of the operation in the chart, if docs/benchmarks.md has a section for the scenario. */
-  readonly chart?: string;
 }
 
 export const SCENARIOS: readonly Scenario[] = [
@@ -32,7 +30,6 @@ export const SCENARIOS: readonly Scenario[] = [
     nodes: 3,
     axes: { messagesEach: [20, 200, 2000], contexts: [200], clients: [32] },
     others: TURN_SUBJECTS,
-    chart: 'Turns',
   },
   {
     name: 'client',
@@ -41,7 +38,6 @@ export const SCENARIOS: readonly Scenario[] = [
     nodes: 3,
     axes: { messagesEach: [0], contexts: [1000], clients: [1, 64, 256] },
     others: CLIENT_SUBJECTS,
-    chart: 'Appends',
   },
   {
     name: 'append',

@@ -13,7 +13,18 @@ interface Folder {
 const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
     path: '../bench/programs',
-    names: ['cost', 'gateway', 'live', 'peak', 'recall', 'recovery', 'rolling', 'scale', 'sizing'],
+    names: [
+      'cost',
+      'gateway',
+      'live',
+      'manual',
+      'peak',
+      'recall',
+      'recovery',
+      'rolling',
+      'scale',
+      'sizing',
+    ],
     unnamed: 'main',
   },
   property: {

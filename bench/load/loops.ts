@@ -63,12 +63,12 @@ export async function warmUpWith(application: Application, length: number, secon
 
 /** Starts each call when it is due, so a stall delays many calls, as it would many users. */
 export async function atRate(
-  { perSecond, seconds, isOver }: { perSecond: number; seconds: number; isOver?: () => boolean },
+  { perSecond, seconds }: { perSecond: number; seconds: number },
   call: (index: number) => Promise<unknown>,
 ): Promise<void> {
   const start = performance.now();
   const calls: Promise<unknown>[] = [];
-  for (let i = 0; i < perSecond * seconds && isOver?.() !== true; i++) {
+  for (let i = 0; i < perSecond * seconds; i++) {
     const waitMs = start + (i * 1000) / perSecond - performance.now();
     if (waitMs > 0) await sleep(waitMs);
     calls.push(call(i));

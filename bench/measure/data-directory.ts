@@ -79,7 +79,7 @@ export async function storeCopies(
   await indexRows(storage);
 }
 
-export async function writeRows(storage: Storage): Promise<void> {
+async function writeRows(storage: Storage): Promise<void> {
   while (storage.hasPendingState()) await promisify(storage.write).call(storage, []);
 }
 
@@ -99,24 +99,15 @@ export async function awaitCompactions(): Promise<void> {
 }
 
 /** Returns the bytes of the database. Its tables never change, so they are linked, and read. */
-export function copyData(from: string, to: string): number {
-  return copyFiles(from, to, '');
-}
-
-/** Like `copyData`, without the files beside the database. */
 export function copyDatabase(from: string, to: string): number {
-  return copyFiles(from, to, 'db/');
-}
-
-function copyFiles(from: string, to: string, prefix: string): number {
   fs.mkdirSync(join(to, 'db'), { recursive: true });
   let bytes = 0;
   for (const name of fs.readdirSync(from, { recursive: true, encoding: 'utf8' })) {
     const [source, target] = [join(from, name), join(to, name)];
-    if (!name.startsWith(prefix) || fs.statSync(source).isDirectory()) continue;
-    if (name.endsWith('.ldb') || name === 'ballast') fs.linkSync(source, target);
+    if (!name.startsWith('db/') || fs.statSync(source).isDirectory()) continue;
+    if (name.endsWith('.ldb')) fs.linkSync(source, target);
     else fs.cpSync(source, target);
-    if (name.startsWith('db/')) bytes += fs.readFileSync(target).length;
+    bytes += fs.readFileSync(target).length;
   }
   return bytes;
 }

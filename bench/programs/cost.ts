@@ -1,6 +1,6 @@
 /**
- * Input cost of a long conversation, as a multiple of the minimum that knows the future. Prints the
- * table of bench/cost/README.md. Without a file it plays generated conversations of an agent.
+ * Input cost of a long conversation, as a multiple of the minimum that knows the future.
+ * Without a file it plays generated conversations of an agent.
  */
 import { chatsOf, synthetic } from '../chats.ts';
 import {
@@ -16,7 +16,7 @@ import { langChainSubjects } from '../cost/langchain.ts';
 import { parsePrices } from '../cost/prices.ts';
 import { SDK_SUBJECTS } from '../cost/sdks.ts';
 import { BY_HAND, STORE_SUBJECTS } from '../cost/store.ts';
-import { flag, operand, optional, whole } from '../flags.ts';
+import { flag, operand, optional, repeated, whole } from '../flags.ts';
 import { missingPackage } from '../packages/index.ts';
 import { refuse, startProgram } from '../program.ts';
 import { printHead, printRow } from '../report/table.ts';
@@ -28,11 +28,11 @@ const options = startProgram('cost [FILE]', {
   budget: flag(whole, '32000', 'token budget'),
   kept: flag(whole, '8000', 'newest tokens that each window must keep'),
   prices: flag(parsePrices, 'gpt-6-sol', 'a model, or the cache prices WRITE,READ'),
-  only: optional(String, 'text in the names of the measured subjects'),
+  only: repeated(String, 'text in the names of the measured subjects'),
 });
 
 async function readArguments(): Promise<{ setting: Setting; subjects: Subject[] }> {
-  const { file, budget, kept, prices, only = '' } = options;
+  const { file, budget, kept, prices, only } = options;
   if (kept >= budget) throw new Error(`--kept (${kept}) must be below --budget (${budget}).`);
   const conversation = new Conversation(
     file === undefined
@@ -44,8 +44,10 @@ async function readArguments(): Promise<{ setting: Setting; subjects: Subject[] 
   if (install !== null) process.stderr.write(`LangChain is left out. To add it: ${install}\n`);
   const langChain = install === null ? await langChainSubjects() : [];
   const all = [...STORE_SUBJECTS, ...langChain, ...SDK_SUBJECTS, ...BY_HAND];
-  const subjects = all.filter(({ name }) => name.includes(only));
-  if (subjects.length === 0) throw new Error(`No subject has "${only}" in its name.`);
+  const unknown = only.find((text) => !all.some(({ name }) => name.includes(text)));
+  if (unknown !== undefined) throw new Error(`No subject has "${unknown}" in its name.`);
+  const isNamed = ({ name }: Subject): boolean => only.some((text) => name.includes(text));
+  const subjects = only.length === 0 ? all : all.filter(isNamed);
   console.log(file ?? 'Generated conversations');
   return { setting: { conversation, budget, kept, prices, isCold: false }, subjects };
 }

@@ -13,6 +13,7 @@ import { MODEL, PACED_TOKEN_BYTES, startModel } from '../gateway/model.ts';
 import { closedLoop } from '../load/loops.ts';
 import { busySeconds, sampleProcesses } from '../measure/proc.ts';
 import { startProgram } from '../program.ts';
+import { withRange } from '../report/range.ts';
 import { median } from '../report/summary.ts';
 import { printHead, printRow } from '../report/table.ts';
 import { inOrderOf, Runner } from '../runner.ts';
@@ -153,7 +154,7 @@ async function rate(subjects: Subjects): Promise<void> {
       }
     }
     const runsOf = (subject: Subject) => runs.filter((run) => run.subject === subject);
-    const rateOf = (subject: Subject) => median(runsOf(subject).map((run) => run.perSecond)) ?? NaN;
+    const rateOf = (subject: Subject) => withRange(runsOf(subject).map((run) => run.perSecond));
     const cpuOf = (subject: Subject) => median(runsOf(subject).map((run) => run.cpuMs)) ?? NaN;
     printRow(`${kind} calls a second`, ...all.map(rateOf));
     printRow(`CPU ms a ${kind.toLowerCase()} call`, ...all.map(cpuOf));

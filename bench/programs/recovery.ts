@@ -6,6 +6,7 @@
 import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
 import { flag, whole } from '../flags.ts';
 import { startProgram } from '../program.ts';
+import { withRange } from '../report/range.ts';
 
 const { kills, messages: messageCount } = startProgram('recovery', {
   kills: flag(whole, '20', 'nodes that are killed, one after the other'),
@@ -18,7 +19,6 @@ interface GroupView {
   readonly leader: string | null;
 }
 
-const quantile = (sorted: readonly number[], q: number): number => sorted[Math.min(sorted.length - 1, Math.floor(q * sorted.length))] ?? NaN;
 const ms = (value: number): string => `${Math.round(value).toLocaleString('en')} ms`;
 const say = (line: string): void => void process.stderr.write(`${line}\n`);
 
@@ -111,8 +111,7 @@ try {
     await victim.ready();
   }
   await assertStored(cluster.node(0).url);
-  times.sort((a, b) => a - b);
-  rows.push(`| every group has a leader again after \`kill -9\` of a node, ${kills} kills | p50 ${ms(quantile(times, 0.5))}, p90 ${ms(quantile(times, 0.9))}, max ${ms(times.at(-1) ?? NaN)} |`);
+  rows.push(`| failover after \`kill -9\`, ms | ${withRange(times)} |`);
 } finally {
   await cluster.stop();
 }

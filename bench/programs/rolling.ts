@@ -11,6 +11,7 @@ import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
 import { assertNothingLost, createContexts, Writers } from '../../test/support/retrying.ts';
 import { atLeast, flag, whole } from '../flags.ts';
 import { startProgram } from '../program.ts';
+import { figure } from '../report/table.ts';
 
 const options = startProgram('rolling', {
   rounds: flag(whole, '3', 'restarts of each node'),
@@ -121,8 +122,10 @@ try {
     `| restarts, one node after the other | ${rounds * 3} in ${Math.round(seconds)} s |`,
     `| requests of ${options.writers} writers (a tenth are reads) | ${requests.toLocaleString('en')}, ${Math.round(during / seconds).toLocaleString('en')} appends/s |`,
     `| of these sent again | ${[...retries.values()].reduce((a, b) => a + b, 0)}${why === '' ? '' : ` (${why})`} |`,
-    `| failed, lost, or reads that missed an acknowledged message | ${failures.length}, 0, ${writers.staleReads.length} |`,
-    `| a request took, retries included | p50 ${ms(quantile(durations, 0.5))}, p99 ${ms(quantile(durations, 0.99))}, max ${ms(durations.at(-1) ?? NaN)} |`,
+    `| failed requests | ${failures.length} of ${requests.toLocaleString('en')} |`,
+    `| reads that missed an acknowledged message | ${writers.staleReads.length} |`,
+    `| a request took, retries included | p50 ${ms(quantile(durations, 0.5))}, p99 ${ms(quantile(durations, 0.99))} |`,
+    `| slowest request, ms | ${figure(durations.at(-1))} |`,
     `| a group was without a leader, ${gaps.length.toLocaleString('en')} changes of leader | p50 ${ms(quantile(gaps, 0.5))}, p99 ${ms(quantile(gaps, 0.99))}, max ${ms(gaps.at(-1) ?? NaN)} |`,
     `| from SIGTERM to the end of the process (1 s of it is notice) | p50 ${ms(quantile(stops, 0.5))}, max ${ms(stops.at(-1) ?? NaN)} |`,
     `| from start to ready | p50 ${ms(quantile(starts, 0.5))}, max ${ms(starts.at(-1) ?? NaN)} |`,

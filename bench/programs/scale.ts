@@ -161,7 +161,7 @@ async function metered<T extends Store>(stores: readonly T[], work?: (store: T) 
 }
 
 function labelsOf({ root, contexts }: Store): string[] {
-  return [root === HERE ? 'this' : root, String(contexts)];
+  return [root === HERE ? 'this' : root, contexts.toLocaleString('en')];
 }
 
 /** Figures of a turn, by run. */

@@ -1,5 +1,6 @@
 /** Columns of the comparisons. A table leaves out a column that has no figure. */
 import type { Measurement } from '../runner.ts';
+import { withRange } from './range.ts';
 import { median, type Field, type Figure } from './summary.ts';
 
 /** `show` turns the values of the runs into a cell. Default: their median. */
@@ -14,18 +15,11 @@ const msEach =
   (one) =>
     divide(field(one), one.count / 1000);
 const serverMs = msEach((one) => one.serverSeconds);
-export const perSecond: Own = ({ count, seconds }) => count / seconds;
+const perSecond: Own = ({ count, seconds }) => count / seconds;
 
 /** The baseline's figure as a multiple of the row's. */
 function baselineAgainst(field: Own): Field {
   return (one, baseline) => baseline && divide(field(baseline), field(one));
-}
-
-/** Half the range, as a share of the median. */
-function spread(values: number[]): string {
-  if (values.length < 2) return '–';
-  const range = Math.max(...values) - Math.min(...values);
-  return `${Math.round((50 * range) / (median(values) || 1))}%`;
 }
 
 function ratios(values: number[]): string {
@@ -33,17 +27,12 @@ function ratios(values: number[]): string {
   return `${median(values)?.toFixed(2)}×${least === greatest ? '' : ` (${least}–${greatest})`}`;
 }
 
-export const PAGE_COLUMNS: readonly Column[] = [
-  ['A second', perSecond],
-  ['±', perSecond, spread],
+export const LOAD_COLUMNS: readonly Column[] = [
+  ['A second', perSecond, withRange],
   ['p50 ms', ({ latency }) => latency?.p50],
-  ['p99', ({ latency }) => latency?.p99],
+  ['p99', ({ latency }) => latency?.p99, withRange],
   ['CPU ms', msEach(cpuInAll)],
   ["Fastpaca's rate, times this", baselineAgainst(perSecond), ratios],
-];
-
-export const LOAD_COLUMNS: readonly Column[] = [
-  ...PAGE_COLUMNS,
   ['Server CPU ms', serverMs],
   ["Fastpaca's server CPU, times this", baselineAgainst(serverMs), ratios],
   ['Messages read', (one) => divide(one.messagesRead || null, one.count)],
@@ -53,13 +42,13 @@ export const LOAD_COLUMNS: readonly Column[] = [
 
 const TOKEN_WAITS: readonly Column[] = [
   ['Token to reader, p50 ms', ({ latency }) => latency?.p50],
-  ['p99', ({ latency }) => latency?.p99],
+  ['p99', ({ latency }) => latency?.p99, withRange],
   ['To the page, p99', ({ page }) => page?.p99],
   ['Seconds', ({ seconds }) => seconds],
 ];
 
 export const LIVE_COLUMNS: readonly Column[] = [
-  ['Cores of the servers', (one) => divide(one.serverSeconds, one.seconds)],
+  ['Cores of the servers', (one) => divide(one.serverSeconds, one.seconds), withRange],
   ['Cores in all', (one) => divide(cpuInAll(one), one.seconds)],
   // By CPU time, because a subject that falls behind spreads its work over more seconds.
   ['CPU in all, against Redis', (one, redis) => redis && divide(cpuInAll(one), cpuInAll(redis))],

@@ -25,8 +25,8 @@ export function comparison(
 }
 
 export function progressLine(one: Measurement, columns: readonly Column[]): string {
-  const facts = columns.flatMap(([head, field, show]) => {
-    const value = show ? null : field(one, undefined);
+  const facts = columns.flatMap(([head, field]) => {
+    const value = field(one, undefined);
     return value == null ? [] : [`${head}: ${figure(value)}`];
   });
   if (one.errors.length > 0) facts.push(`FAILED ${one.errors.length} times: ${one.errors[0]}`);
@@ -38,15 +38,18 @@ export function guarantees(participants: readonly Participant[], head: string): 
   return tableOf(['Subject', head], rows, 2);
 }
 
-/** Day, machine and command of a table. */
-export function sourceLine(runs: number, seconds: number, args: readonly string[]): string {
-  const facts = [
+export function dayAndMachine(): string {
+  return [
     new Date().toISOString().slice(0, 10),
     `${cpus().length} cores (${cpus()[0]?.model.trim() ?? 'unknown'})`,
     `${Math.round(totalmem() / 2 ** 30)} GiB`,
     `Linux ${release()}`,
     `Node ${process.versions.node}`,
-  ];
+  ].join(', ');
+}
+
+/** Day, machine and command of a table. */
+export function sourceLine(runs: number, seconds: number, args: readonly string[]): string {
   const method = `medians of ${runs} ${runs === 1 ? 'run' : 'runs'} of ${seconds} s`;
-  return `${facts.join(', ')}; ${method}. \`npm run bench -- ${args.join(' ')}\``;
+  return `${dayAndMachine()}; ${method}. \`npm run bench -- ${args.join(' ')}\``;
 }

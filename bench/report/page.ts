@@ -1,22 +1,18 @@
-/** Writer of the measured parts of docs/benchmarks.md, which is the only record of the figures. */
+/** Writer of the measured blocks in the manual's pages, which are the only record of the figures. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import type { Measurement } from '../runner.ts';
-import { applicationChart } from './application-chart.ts';
 
-const DOCS = join(import.meta.dirname, '../../docs');
-
-/** Replaces the text between the scenario's markers. Throws if the page lacks them. */
-export function writeSection(scenario: string, text: string, docs = DOCS): void {
-  const file = join(docs, 'benchmarks.md');
-  const start = `<!-- ${scenario}: written by npm run bench -- --write -->`;
-  const end = `<!-- end of ${scenario} -->`;
+/** The page before and after a block's text. Throws if it lacks the block's markers. */
+export function aroundBlock(file: string, name: string): { before: string; after: string } {
+  const start = `<!-- bench:${name} -->`;
+  const end = `<!-- /bench:${name} -->`;
   const page = readFileSync(file, 'utf8');
-  const [from, to] = [page.indexOf(start), page.indexOf(end)];
+  const from = page.indexOf(start);
+  const to = page.indexOf(end);
   if (from < 0 || to < from) throw new Error(`${file} lacks the markers ${start} and ${end}`);
-  writeFileSync(file, `${page.slice(0, from)}${start}\n\n${text}\n\n${page.slice(to)}`);
+  return { before: page.slice(0, from + start.length), after: page.slice(to) };
 }
 
-export function writeChart(scenario: string, all: readonly Measurement[], unit: string): void {
-  writeFileSync(join(DOCS, `images/benchmarks-${scenario}.svg`), applicationChart(all, unit));
+export function writeBlock(file: string, name: string, text: string): void {
+  const { before, after } = aroundBlock(file, name);
+  writeFileSync(file, `${before}\n\n${text}\n\n${after}`);
 }

@@ -6,7 +6,7 @@ import { figure } from './table.ts';
 export function withRange(values: readonly number[]): string {
   const middle = figure(median(values));
   if (values.length < 2) return middle;
-  return `${middle} (${figure(Math.min(...values))} to ${figure(Math.max(...values))})`;
+  return `${middle} (${figure(Math.min(...values))}–${figure(Math.max(...values))})`;
 }
 
 /** Ratios within each run, since the machine's speed drifts. */

@@ -20,7 +20,7 @@ const PEAK = 'peak --runs 1 --warmup 0.1 --capacity 0.1 --peak 0.5 --after 0.5 -
 /** Commands, and what each prints near its end. */
 const RUNS: Readonly<Record<string, RegExp>> = {
   'cost chats.jsonl --budget 4000 --kept 1000': /\| The newest that fit \| \d/,
-  [`${PEAK} --subject client`]: /Elections \| \d/,
+  'manual peak,failover,size,disk --quick': /Timely[^]*Failover[^]*Memory[^]*screenshot \| \d/,
   [`${PEAK} --subject plain`]: /Elections \| \d/,
   [`${PEAK} --subject python --python ${TOOLS}/python/bin/python`]: /Elections \| \d/,
   [`${PEAK} --subject app-url`]: /gave (\d+) answers, and \1 are stored/,
@@ -29,10 +29,10 @@ const RUNS: Readonly<Record<string, RegExp>> = {
   'recall locomo.json --embeddings echo': /^all +100.0% of 2 /m,
   'recall locomo.json --among 100': /^\| meaning \| \d[^]* vectors take /m,
   'recall locomo.json --window': /recall_tokens 1000:[^]*^all +100.0% of 2 /m,
-  'recovery --kills 1 --messages 10': /1 kills \| p50 \d/,
-  'rolling --rounds 1 --writers 32': /acknowledged message \| 0, 0, 0 /,
+  'recovery --kills 1 --messages 10': /`kill -9`, ms \| \d/,
+  'rolling --rounds 1 --writers 32': /failed requests \| 0 of /,
   'scale --contexts 60 --runs 2 --warmup 0.1 --rest 0.1':
-    /^\| this \| 60 \| [\d.]+ \([\d.]+ to [\d.]+\) \| /m,
+    /^\| this \| 60 \| [\d.]+ \([\d.]+–[\d.]+\) \| /m,
   'sizing --calls 2 --only screenshot': /screenshot( \| [\d.]+){4}/,
 };
 
@@ -78,7 +78,12 @@ test('a peer gets the same warm-up as the store', async () => {
 });
 
 test('a missing file, and sizes that contradict each other, exit with 2', async () => {
-  for (const command of ['recall none.json', 'scale --nodes 4', 'peak --after 5']) {
+  for (const command of [
+    'recall none.json',
+    'manual peak,gateway',
+    'scale --nodes 4',
+    'peak --after 5',
+  ]) {
     await assert.rejects(bench(command), { code: 2 }, command);
   }
 });

@@ -1,14 +1,14 @@
-/** The arithmetic of the benchmarks' tables and charts, their options, and the page's update. */
+/** The arithmetic of the benchmarks' tables, their options, and the page's update. */
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { parseFlags } from '../../bench/flags.ts';
 import { FLAGS, optionsOf } from '../../bench/options.ts';
-import { applicationChart } from '../../bench/report/application-chart.ts';
-import { LIVE_COLUMNS, PAGE_COLUMNS, type Column } from '../../bench/report/columns.ts';
+import { pickColumns, pickRows } from '../../bench/manual/excerpts.ts';
+import { LIVE_COLUMNS, LOAD_COLUMNS, type Column } from '../../bench/report/columns.ts';
 import { comparison } from '../../bench/report/markdown.ts';
-import { writeSection } from '../../bench/report/page.ts';
+import { writeBlock } from '../../bench/report/page.ts';
 import type { Measurement } from '../../bench/runner.ts';
 import { newDirectory } from '../storage/stores.ts';
 
@@ -30,13 +30,10 @@ test('rows are medians over the runs, and ratios are taken within a run', () => 
     measured('fastpaca', { run, count: 500 * speed }),
     measured('redis', { run, count: 1000 * speed, baseline: 'fastpaca' }),
   ]);
-  assert.deepEqual(rows(all, PAGE_COLUMNS), [
-    '| a | fastpaca | 500 | 50% | 1.00 | 2.00 | 3.00 | – |',
-    '|  | redis | 1,000 | 50% | 1.00 | 2.00 | 1.50 | 0.50× |',
+  assert.deepEqual(rows(all, LOAD_COLUMNS), [
+    '| a | fastpaca | 500 (500–1,000) | 1.00 | 2.00 (2.00–2.00) | 3.00 | – | 2.00 | – |',
+    '|  | redis | 1,000 (1,000–2,000) | 1.00 | 2.00 (2.00–2.00) | 1.50 | 0.50× | 1.00 | 2.00× |',
   ]);
-  const bars = applicationChart(all, 'Turns').matchAll(/<rect x.* width="(\d+)"/g);
-  const [ours = 0, theirs = 0] = [...bars].map(([, width]) => Number(width));
-  assert.equal(theirs / ours, 2);
 });
 
 test('live answers are compared by CPU time, and a failed run leaves no figures', () => {
@@ -80,10 +77,20 @@ test('a scenario that is measured again replaces its section of the page and no 
   const docs = newDirectory();
   const file = join(docs, 'benchmarks.md');
   copyFileSync(new URL('../../docs/benchmarks.md', import.meta.url), file);
-  writeSection('turns', 'old turns', docs);
-  writeSection('client', 'appends', docs);
+  writeBlock(file, 'turns', 'old turns');
+  writeBlock(file, 'appends', 'appends');
   const before = readFileSync(file, 'utf8');
-  writeSection('turns', 'new turns', docs);
+  writeBlock(file, 'turns', 'new turns');
   assert.equal(readFileSync(file, 'utf8'), before.replace('old turns', 'new turns'));
-  assert.throws(() => writeSection('window', '', docs), /lacks the markers/);
+  assert.throws(() => writeBlock(file, 'window', ''), /lacks the markers/);
+});
+
+test('the manual picks rows and columns by their labels, and refuses missing ones', () => {
+  const printed =
+    'Text\n| A | B |\n|---|--:|\n| x | 1 |\n\n| A | B | C |\n|---|--:|--:|\n| y | 2 | 3 |\n|  | 4 | 5 |\n';
+  const head = '| a | b |\n|---|--:|\n';
+  assert.equal(pickColumns(printed, { A: 'a', C: 'b' }), `${head}| y | 3 |\n|  | 5 |`);
+  assert.equal(pickRows(printed, ['a', 'b'], { y: 'Y', x: 'X' }), `${head}| Y | 2 |\n| X | 1 |`);
+  assert.throws(() => pickColumns(printed, { D: 'd' }), /columns D/);
+  assert.throws(() => pickRows(printed, [], { z: 'Z' }), /row "z"/);
 });
