@@ -36,12 +36,20 @@ const operate = async (path: string, method = 'GET', body?: object) =>
 const post = (path: string, body: object, headers = {}) =>
   call(`${node.url}/v1${path}`, 'POST', body, { ...bearer(keyOf('app')), ...headers });
 
-async function save(apps: object): Promise<void> {
-  const reads = async () => (await node.log()).split(/apps_loaded|apps_refused/).length;
-  const before = await reads();
+function replaceFile(apps: object): void {
   writeFileSync(`${file}.new`, JSON.stringify(apps));
   renameSync(`${file}.new`, file);
-  await until('the file is read', async () => (await reads()) > before);
+}
+
+let saves = 0;
+
+/** An added entry shows that the file is read. The log would delay a repeated line by 10 s. */
+async function save(apps: object): Promise<void> {
+  const name = `save-${++saves}`;
+  replaceFile({ ...apps, [name]: {} });
+  await until('the file is read', async () =>
+    JSON.stringify(await operate('/apps')).includes(name),
+  );
 }
 
 async function create(app: string): Promise<string> {
@@ -268,7 +276,8 @@ test('a new upstream ends no call, and a wrong file leaves it in force', async (
   });
   await ask('moved', await create('moved'));
   assert.equal(first.seen[0]?.headers.authorization, undefined);
-  await save({ moved: { upstream: 7 } });
+  replaceFile({ moved: { upstream: 7 } });
+  await until('the refusal', async () => /apps_loaded.*apps_refused/s.test(await node.log()));
   const { apps, apps_problem } = await operate('/cluster/upstream');
   assert.match(JSON.stringify(apps), /"moved".*echo answers/);
   assert.match(JSON.stringify(await operate('/apps')), /"origin":"echo"/);
