@@ -1,4 +1,4 @@
-# Runs the parts of `.ci/run all` side by side, for pull requests, for main, and before a release.
+# Runs `.ci/run all` in four shards, for pull requests, for main, and before a release.
 name: Test
 
 on:
@@ -12,24 +12,11 @@ permissions:
 
 jobs:
   test:
-    name: ${{ matrix.part }}
+    name: shard ${{ matrix.shard }}
     strategy:
       fail-fast: false
       matrix:
-        part:
-          - check
-          - short
-          - python
-          - core
-          - campaign
-          - simulation
-          - benchmarks
-          - install
-          - deployment
-          - browser
-          - frameworks
-          - programs
-          - drills
+        shard: [1/4, 2/4, 3/4, 4/4]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -38,7 +25,7 @@ jobs:
           # Tests of upgrades check out released commits.
           fetch-depth: 0
           persist-credentials: false
-      - run: .github/in-container.sh '.ci/run ${{ matrix.part }}'
+      - run: .github/in-container.sh '.ci/run all --shard ${{ matrix.shard }}'
 
   workflows:
     runs-on: ubuntu-24.04

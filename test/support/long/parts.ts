@@ -2,16 +2,18 @@
 import { globSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { ROOT } from '../programs.ts';
+import { PROMISES } from './promises.ts';
 
 /** Patterns below test/, without `.long.ts`. */
 interface Part {
   readonly files: readonly string[];
+  /** Samples for the fixed set, beside the files of promises.ts. */
   readonly fixed: readonly string[];
 }
 
 /** Every other file is in the part `core`, and in the fixed set. */
 const PARTS: Readonly<Record<string, Part>> = {
-  campaign: { files: ['torture/*'], fixed: ['torture/short-round'] },
+  campaign: { files: ['torture/*'], fixed: [] },
   simulation: { files: ['raft/**/*'], fixed: [] },
   benchmarks: { files: ['bench/*'], fixed: ['bench/cost'] },
   install: { files: ['install/*', 'cli/package'], fixed: [] },
@@ -34,32 +36,41 @@ const PARTS: Readonly<Record<string, Part>> = {
     ],
     fixed: ['programs/codex'],
   },
-  // They need only Node and Postgres, but many processes or much data.
+  // Further cases and variants. They need only Node and Postgres, but much time.
   drills: {
     files: [
       'access/audit',
-      'admin/backup',
+      'access/tenants',
       'admin/backup-archive',
       'admin/backup-cold',
       'admin/ledger',
       'admin/marks',
+      'admin/restore',
       'admin/start',
       'admin/upstream-check',
       'archiver/cluster',
-      'archiver/positions/former-life',
+      'archiver/edits',
+      'archiver/facts/call-authors',
+      'archiver/facts/storable',
       'archiver/people',
+      'archiver/positions/failover',
+      'archiver/positions/former-life',
+      'archiver/positions/four-nodes',
+      'archiver/positions/stray-node',
+      'archiver/repair/losses',
       'archiver/repair/repair',
       'archiver/repair/salvage',
-      'archiver/positions/stray-node',
-      'archiver/upgrade',
+      'archiver/repair/surplus',
       'archiver/upgrade-facts',
       'archiver/upgrade-positions',
       'cli/archive',
       'cli/audit',
       'cli/cli',
       'cli/cluster',
+      'cli/erase',
       'cli/import/import',
       'cli/import/import-again',
+      'cli/import/import-formats',
       'cli/large-files',
       'cli/people',
       'cli/restore',
@@ -70,22 +81,35 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cluster/members/five',
       'cluster/members/membership',
       'cluster/members/new-nodes',
-      'cluster/older-releases',
-      'cluster/routine',
+      'cluster/not-known-yet',
+      'cluster/rolling',
       'cluster/slow-links',
       'cluster/versions',
       'contexts/edits',
       'contexts/windows/window-cluster',
       'docs/archive-recovery',
       'docs/guides',
+      'docs/worker',
       'gateway/apps/daily-limit',
+      'gateway/apps/late-write',
       'gateway/apps/outages',
       'gateway/apps/settings',
       'gateway/calls/bounds',
+      'gateway/calls/cluster',
       'gateway/calls/odd-values',
+      'gateway/calls/outages',
+      'gateway/calls/quiet-streams',
+      'gateway/calls/refusals',
+      'gateway/claude/rare-cuts',
+      'gateway/claude/upstreams',
       'gateway/omit/refusals',
+      'gateway/rules/cuts',
       'gateway/rules/families',
+      'gateway/rules/held',
+      'gateway/rules/large',
+      'gateway/rules/sizes',
       'ingest/large-texts',
+      'ingest/tokens',
       'jobs/cooling',
       'jobs/disk-pressure',
       'jobs/erase-person',
@@ -94,23 +118,25 @@ const PARTS: Readonly<Record<string, Part>> = {
       'models/meaning/operator',
       'models/meaning/shown',
       'models/upstream/network',
+      'providers/files',
       'providers/simulation',
-      'replication/stall',
+      'sdk/adapters/langchain-bills',
       'sdk/adapters/oversize',
       'sdk/cluster/rolling',
       'sdk/turns',
-      'sdk/cluster/upgrade',
       'service/archived',
+      'service/attachment-calls',
       'service/cold/full-disk',
       'service/cold/same-answers',
       'service/cold/tenant-restore',
       'service/listing/listing-cluster',
+      'service/long-reads',
+      'service/restored',
       'storage/large-volume',
-      'storage/space',
+      'storage/power-loss',
       'streams/drafts',
-      'transport/rollback',
+      'streams/streams',
       'transport/secrets',
-      'transport/time',
       'transport/tls',
     ],
     fixed: [],
@@ -118,6 +144,22 @@ const PARTS: Readonly<Record<string, Part>> = {
 };
 
 export const PART_NAMES = ['core', ...Object.keys(PARTS)];
+
+/** The steps that are no long tests. `.ci/run` has their command lines. */
+const COMMANDS_BY_PART: Readonly<Record<string, readonly string[]>> = {
+  check: ['check', 'lint'],
+  short: ['short'],
+  python: ['python'],
+  install: ['test:install'],
+};
+export const COMMANDS = Object.values(COMMANDS_BY_PART).flat();
+
+/** The commands and long tests of a part, or of `all`. */
+export function stepsOf(part: string): string[] {
+  if (part === 'all') return [...COMMANDS, ...filesOf('test')];
+  const files = PART_NAMES.includes(part) ? filesOf(part) : [];
+  return [...(COMMANDS_BY_PART[part] ?? []), ...files];
+}
 
 /** Throws if a pattern matches nothing, as after the rename of a file. */
 export function matching(patterns: readonly string[]): string[] {
@@ -128,7 +170,8 @@ export function matching(patterns: readonly string[]): string[] {
 export function filesOf(name: string): string[] {
   const parts = Object.values(PARTS);
   if (name === 'fixed') {
-    return [...filesOf('core'), ...matching(parts.flatMap(({ fixed }) => fixed))];
+    const chosen = [...Object.values(PROMISES), ...parts.flatMap(({ fixed }) => fixed)];
+    return [...new Set([...filesOf('core'), ...matching(chosen)])];
   }
   if (name === 'core') {
     const others = matching(parts.flatMap(({ files }) => files));

@@ -11,7 +11,8 @@ import { bundle, ROOT } from '../../../scripts/build/bundle.ts';
 import { packTarball } from '../../sdk/package.ts';
 import report from '../reporter.ts';
 import { filesOf } from './parts.ts';
-import { canRunTogether, jobsOf, recordTimes, type Job } from './schedule.ts';
+import { canRunTogether, jobsOf, type Job } from './schedule.ts';
+import { recordTimes } from './times.ts';
 
 /** A file that hangs is ended, and fails. */
 const FILE_MS_MAX = 1_500_000;
@@ -84,7 +85,7 @@ while (waiting.size + running.size > 0) {
   for (const job of waiting) {
     if (!canRunTogether([...running.keys(), job])) continue;
     waiting.delete(job);
-    const ended = runOne(job.file).then(() => running.delete(job));
+    const ended = runOne(job.name).then(() => running.delete(job));
     running.set(job, ended);
   }
   await Promise.race(running.values());

@@ -1,0 +1,64 @@
+/** The archive frees real volumes that another program has filled. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import type { SmallDisk } from '../support/machine/small-disk.ts';
+import { call, until } from '../support/processes.ts';
+import { MIB, startSite } from './small-volumes.ts';
+
+/** Takes the space in one step. A slow fill would also take what the node frees meanwhile. */
+async function leaveFree(disk: SmallDisk, bytes: number): Promise<void> {
+  const length = Math.floor((await disk.freeBytes()) - bytes);
+  execFileSync('fallocate', ['--length', `${length}`, join(disk.dir, `filler-${bytes}`)]);
+}
+
+test('full disks free themselves', async (t) => {
+  const site = await startSite(t, { volumeMib: 256, softMib: 36, hardMib: 8, ballastMib: 24 });
+  const { cluster, postgres, disks, volumeBytes } = site;
+  await site.write(100);
+  await site.untilQuiet();
+
+  await t.test('nothing cools within an hour of a write', async () => {
+    await site.passMinutes(50);
+    await leaveFree(disks[2] as SmallDisk, volumeBytes / 4 - 4 * MIB);
+    await site.untilQuiet();
+    assert.deepEqual(await site.cold(), []);
+  });
+
+  await t.test('one short disk cools the oldest conversations of other leaders too', async () => {
+    await site.passMinutes(11);
+    await until('a conversation to cool', async () => (await site.cold()).length > 0);
+    await site.untilFree(volumeBytes / 4);
+    await site.untilQuiet();
+    const cold = await site.cold();
+    t.diagnostic(`cold: ${cold.join(' ')}`);
+    assert.ok(Math.max(...cold) < 70, `too many have cooled: ${cold.join(' ')}`);
+    const leaders = await Promise.all(cold.map((n) => cluster.leaderOf(`${n}`)));
+    assert.ok(leaders.some((leader) => leader !== cluster.node(2)));
+  });
+
+  await t.test('nodes at the hard limit return with Postgres', async () => {
+    await postgres.stop('fast');
+    await Promise.all(disks.map((disk) => leaveFree(disk, 7 * MIB)));
+    for (const node of cluster.nodes) {
+      await until(`${node.name} to halt`, async () => (await node.log()).includes('"disk_full"'));
+    }
+    await postgres.run();
+    // The others may get enough room from the garbage that they still have.
+    await until('the third node to resume', async () =>
+      (await cluster.node(2).log()).includes('the archive can take conversations'),
+    );
+    await cluster.ready();
+    await site.untilFree(42 * MIB);
+    await site.untilQuiet();
+    await cluster.ready();
+    await until('writes to be taken', async () => {
+      const { text } = await call(`${cluster.node(0).url}/v1/cluster`);
+      const nodes: { disk?: { state: string } }[] = JSON.parse(text).nodes;
+      return nodes.every(({ disk }) => disk?.state === 'ok');
+    });
+    await site.write(3);
+    await site.readBack();
+  });
+});

@@ -1,0 +1,45 @@
+/** Reads and writes times.tsv: the duration of each step of `.ci/run all` on two cores. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { stepsOf } from './parts.ts';
+
+const TIMES_FILE = join(import.meta.dirname, 'times.tsv');
+const UNRECORDED: Times = { seconds: 30, cpuSeconds: 30 };
+
+interface Times {
+  readonly seconds: number;
+  readonly cpuSeconds: number;
+}
+
+export interface Step extends Times {
+  /** A command of `.ci/run`, or the path of a long test. */
+  readonly name: string;
+}
+
+/** Each step once, ordered by name. */
+export function withTimes(names: readonly string[]): Step[] {
+  const times = readTimes();
+  return [...new Set(names)]
+    .toSorted()
+    .map((name) => ({ name, ...(times.get(name) ?? UNRECORDED) }));
+}
+
+function readTimes(): Map<string, Times> {
+  const [, ...rows] = readFileSync(TIMES_FILE, 'utf8').trimEnd().split('\n');
+  return new Map(
+    rows.map((row) => {
+      const [step = '', seconds, cpuSeconds] = row.split('\t');
+      return [step, { seconds: Number(seconds), cpuSeconds: Number(cpuSeconds) }];
+    }),
+  );
+}
+
+export function recordTimes(step: string, measured: Times): void {
+  const existing = stepsOf('all');
+  const rows = [...readTimes().set(step, measured)]
+    .filter(([name]) => existing.includes(name))
+    .map(([name, times]) =>
+      [name, Math.ceil(times.seconds), Math.ceil(times.cpuSeconds)].join('\t'),
+    );
+  writeFileSync(TIMES_FILE, ['step\tseconds\tcpu_seconds', ...rows.toSorted(), ''].join('\n'));
+}
