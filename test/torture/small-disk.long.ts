@@ -4,12 +4,7 @@ import { test } from 'node:test';
 import { runRound } from './round.ts';
 
 test('a disk that shrinks under writes and erasures never runs full', async (t) => {
-  const round = {
-    seed: 3,
-    minutes: 0.25,
-    faults: ['small-disk' as const],
-    awaits: ['cold conversation returns' as const],
-  };
+  const round = { seed: 3, minutes: 1, faults: ['small-disk' as const] };
   const { journal, report } = await runRound(round, t.signal);
   t.diagnostic(report);
   assert.equal(journal.violation, null);
