@@ -33,7 +33,9 @@ test('full disks free themselves', async (t) => {
     await site.untilQuiet();
     const cold = await site.cold();
     t.diagnostic(`cold: ${cold.join(' ')}`);
-    assert.ok(Math.max(...cold) < 70, `too many have cooled: ${cold.join(' ')}`);
+    assert.ok(cold.length <= 70, `too many have cooled: ${cold.join(' ')}`);
+    // Each leader takes its own oldest, so one with few conversations reaches younger ones.
+    assert.deepEqual(cold.slice(0, 10), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
     const leaders = await Promise.all(cold.map((n) => cluster.leaderOf(`${n}`)));
     assert.ok(leaders.some((leader) => leader !== cluster.node(2)));
   });
