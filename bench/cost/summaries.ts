@@ -65,6 +65,6 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
     metrics: { modelCalled() {} },
   };
   const summariser = new Summariser({ ...(parts as SummariserOptions), model: 'dummy' });
-  while (await summariser.step(context, ''));
+  while ((await summariser.step(context, '')) !== 'idle');
   return cost;
 }

@@ -41,6 +41,9 @@ const CONTEXTS_MAX = 50_000;
 /** Last line of a summary with a gap. The node carries it on, because a model might drop it. */
 const LEFT_OUT = '[Some content was left out after a refusal.]';
 
+/** `undecided`: the piece needs another step, as after a failed call. `idle`: no piece is due. */
+export type StepOutcome = 'stored' | 'undecided' | 'idle';
+
 export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
   /** The node's own upstreams; none if only applications have any. */
   readonly upstreams: readonly Upstream[];
@@ -76,34 +79,34 @@ export class Summariser {
     return this.#calls.close();
   }
 
-  /** Works on the next piece. False if none is due. Throws if the next step has to wait. */
-  async step(context: string, contextModel: string): Promise<boolean> {
+  /** Works on the next piece. Throws if the next step has to wait. */
+  async step(context: string, contextModel: string): Promise<StepOutcome> {
     const { store } = this.#options;
     const read = (tokens: number) =>
       store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
     const start = await read(START_TOKENS);
     if (start === null || (await this.#cannotBeSent(context))) {
       this.#attempts.delete(context);
-      return false;
+      return 'idle';
     }
     const attempts = SummaryAttempts.at(start, this.#attempts.get(context));
     this.#attempts.keep(context, attempts);
     attempts.assertMayAsk(start);
 
     const writer = await this.#writerOf(context, contextModel);
-    if (writer === null) return false;
+    if (writer === null) return 'idle';
     const { upstream, model } = writer;
     const caller = { context, upstream, model: model || (await onlyModel(upstream)) };
-    if (await this.#evadesLimit(caller, contextModel)) return false;
+    if (await this.#evadesLimit(caller, contextModel)) return 'idle';
     const limits = await this.#calls.limits.of(caller);
     const piece = await read(attempts.pieceTokens(pieceTokensOf(limits)));
-    if (piece === null) return false;
+    if (piece === null) return 'idle';
     const density = await store.summaries.density(context, piece, CLIENT);
     const hadGap = piece.summary.endsWith(LEFT_OUT);
     const summary = hadGap ? piece.summary.slice(0, -LEFT_OUT.length).trimEnd() : piece.summary;
     const task = { ...caller, piece: { ...piece, summary }, density, limits };
     const text = await this.#textFor(task, attempts);
-    if (text === null) return true;
+    if (text === null) return 'undecided';
     try {
       const whole = hadGap || attempts.lacksParts ? await this.#withNote(task, text) : text;
       await persist(() => store.summaries.store(context, piece, whole, CLIENT));
@@ -111,7 +114,7 @@ export class Summariser {
       attempts.noteWaste(piece, error);
       throw error;
     }
-    return true;
+    return 'stored';
   }
 
   /** Whether the gateway's last call says that its program's requests take no summary. */

@@ -16,7 +16,7 @@ import {
   type ContextConfig,
   type ContextHeader,
 } from '../../contexts/index.ts';
-import type { Summariser } from './summariser.ts';
+import type { StepOutcome, Summariser } from './summariser.ts';
 import { UpstreamError } from '../upstream.ts';
 
 const BOUNDS = {
@@ -71,8 +71,8 @@ export class SummaryJob {
   readonly #queues = new Map<string, Set<Entry>>();
   readonly #scans: GroupScan;
   #running = 0;
-  /** Contexts whose last piece has failed. */
-  #failing = 0;
+  /** Contexts whose piece has failed, until it is stored or no longer due. */
+  readonly #failing = new Set<Entry>();
   /** Pauses after outages, by `Entry.upstream`. */
   readonly #pauses = new LruCache<Pause>(BOUNDS.contexts, () => 1);
 
@@ -162,21 +162,22 @@ export class SummaryJob {
   async #run(entry: Entry): Promise<void> {
     const { writer, leads, configOf } = this.#options;
     entry.isChanged = false;
-    let hasWorked = false;
+    let outcome: StepOutcome = 'idle';
     try {
       // Pieces are also handed out under `manual`, where they are the application's to write.
       const isOurs = leads(entry.group) && configOf(entry.context)?.policy.strategy === 'summary';
-      hasWorked = isOurs && (await writer.step(entry.context, entry.model));
+      if (isOurs) outcome = await writer.step(entry.context, entry.model);
     } catch (error) {
       // The context was erased or deleted, or has another policy now.
       const isOver = error instanceof ApiError && [400, 404, 409, 410].includes(error.status);
       if (!isOver && !this.job.isClosed) return this.#retry(entry, error);
     }
-    if (entry.failures > 0) this.#failing--;
+    const hasWorked = outcome !== 'idle';
+    if (outcome !== 'undecided') this.#failing.delete(entry);
     entry.failures = 0;
     if (hasWorked) this.#pauseOf(entry).outages = 0;
     if (writer.complaint !== null) this.job.failed(writer.complaint);
-    else if (this.#failing === 0) this.job[hasWorked ? 'succeeded' : 'resumed']();
+    else if (this.#failing.size === 0) this.job[outcome === 'stored' ? 'succeeded' : 'resumed']();
     if (hasWorked || entry.isChanged)
       return this.#schedule(entry, hasWorked ? 0 : this.#bounds.settleMs);
     this.#entries.delete(entry.context);
@@ -186,7 +187,8 @@ export class SummaryJob {
   #retry(entry: Entry, error: unknown): void {
     const reason = reasonOf(error);
     this.job.failed(reason);
-    if (entry.failures++ === 0) this.#failing++;
+    entry.failures++;
+    this.#failing.add(entry);
     const fields = { type: 'summary_failed', context_id: entry.context, reason };
     if (entry.failures === 1) this.#options.logger.warn(fields, 'summary failed, will retry');
     const isOutage = error instanceof UpstreamError && error.isOutage;

@@ -79,7 +79,7 @@ async function play(app: string, program: Program) {
 }
 
 async function summarise(id: string, modelName = ''): Promise<void> {
-  for (let isDue = id !== ''; isDue;) isDue = await summariser.step(id, modelName);
+  for (let isDue = id !== ''; isDue;) isDue = (await summariser.step(id, modelName)) !== 'idle';
 }
 
 const RETRIEVING: Record<string, Program> = {

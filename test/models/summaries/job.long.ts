@@ -455,6 +455,17 @@ test('a wrong model keeps the job failing while others get their summaries', asy
   await until('the recovery', () => state().state === 'ok');
 });
 
+test('a job is not ok between the failed calls for one piece', async (t) => {
+  const states: string[] = [];
+  const { state } = await startJob(t, () => {
+    states.push(state().state);
+    return refusal(404, 'No such model');
+  });
+  await fill('never', { settings: { model: 'gone' } });
+  await until('a repetition and two controls', () => states.length >= 4);
+  assert.deepEqual(states.slice(0, 4), ['ok', 'failing', 'failing', 'failing']);
+});
+
 test('a context that changes to manual while it waits causes no further call', async (t) => {
   const gate = Promise.withResolvers<Reply>();
   const { state, requests } = await startJob(t, (request) =>

@@ -89,7 +89,7 @@ test('a piece without words keeps the summary, and costs a call only if there is
     ['', 'Fine.'],
   ] as const) {
     const { seen, step } = summariser([], { transcript: '', summary });
-    assert.deepEqual([await step(), seen.stored], [true, [stored]]);
+    assert.deepEqual([await step(), seen.stored], ['stored', [stored]]);
   }
 });
 
@@ -407,7 +407,7 @@ function startJob(t: TestContext, results: unknown[] = [], bounds = {}) {
     world.steps.push(`${context} ${model}`);
     const result = await results.shift();
     if (result instanceof Error) throw result;
-    return result === true;
+    return result === true ? 'stored' : 'idle';
   };
   const scan = Promise.withResolvers<void>();
   const job = new SummaryJob({
