@@ -64,6 +64,8 @@ FROM (SELECT * FROM fastpaca_unembedded ORDER BY priority DESC LIMIT $3) AS u, $
 const TICKETS = 'unnest($1::text[], $2::int8[], $3::uuid[]) AS u(context_id, seq, ticket)';
 const HAS_TICKET = '(q.context_id, q.seq, q.ticket) = (u.context_id, u.seq, u.ticket)';
 
+const VALID = `SELECT ticket FROM ${TICKETS} WHERE EXISTS (SELECT FROM fastpaca_unembedded q WHERE ${HAS_TICKET} OFFSET 0)`;
+
 /** Returns the valid tickets. Their messages stay locked, so a later erasure sees their vectors. */
 const REDEEM = `
 WITH redeemed AS (
@@ -115,6 +117,13 @@ export class VectorQueue {
   async next({ name, dimensions }: VectorModel, limit: number): Promise<WaitingMessage[]> {
     const values = [name, dimensions, limit];
     return (await this.#transact((client) => client.query<WaitingMessage>(NEXT, values))).rows;
+  }
+
+  /** The messages that have not changed since `next`. */
+  async unchanged<T extends WaitingMessage>(messages: readonly T[]): Promise<T[]> {
+    const { rows } = await this.#reads.query<{ ticket: string }>(VALID, ticketsOf(messages));
+    const valid = new Set(rows.map(({ ticket }) => ticket));
+    return messages.filter(({ ticket }) => valid.has(ticket));
   }
 
   /** Takes the messages off the queue, and stores their vectors. It ignores those that have changed since `next`. */

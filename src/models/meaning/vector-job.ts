@@ -170,8 +170,11 @@ export class VectorJob {
     if (errors.length > 0) throw errors[0];
   }
 
-  async #embed({ ledger, messages }: Batch, model: VectorModel): Promise<void> {
+  async #embed({ ledger, messages: read }: Batch, model: VectorModel): Promise<void> {
     const { embedder, vectors, logger } = this.#options;
+    // A text may have been erased while earlier calls were under way.
+    const messages = await vectors.queue.unchanged(read);
+    if (messages.length === 0) return;
     const texts = [...new Set(messages.flatMap(({ pieces }) => pieces.map(({ text }) => text)))];
     const made = await embedder.embed(texts, { ledger, signal: this.job.signal });
     const embedded = messages.map((message) => ({

@@ -149,16 +149,17 @@ export class Recall {
     const { range, consistency: freshness, client } = call;
     const { scanner } = this.#options;
     let { members, isAll } = await this.#members(call);
-    // A chat that cannot be read may be of an application whose questions must not be sent.
+    // An unread or unlisted chat may be of an application whose questions must not be sent.
     const current = meaningIn ? await this.#current(caller, call).catch(() => null) : [];
-    const askers = current && [...members, ...current];
+    const knowsCaller = current !== null && (isAll || current.length > 0);
+    const askers = knowsCaller ? [...members, ...current] : null;
     const stopAt = performance.now() + scanner.timeoutMs * SCAN_SHARE;
     // A context that last changed before the range has no message in it.
     members = members.filter((one) => Date.parse(one.updated_at) >= (range.since ?? 0));
     members.sort((a, b) => Date.parse(b.updated_at) - Date.parse(a.updated_at));
     const comparing =
       askers === null
-        ? withoutMeaning('unfinished')
+        ? meaningIn && withoutMeaning('unfinished')
         : meaningIn?.({ askers, contexts: members.map(({ id }) => id), range });
     const skipLost = (error: unknown): null => {
       if (!isLoss(error) || call.scope.context !== null) throw error;

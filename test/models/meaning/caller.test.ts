@@ -28,6 +28,29 @@ test("a recall goes by words if the caller's own chat cannot be read", async () 
   assert.equal(JSON.parse(body.toString()).meaning, false);
 });
 
+test('a recall goes by words if the chat of an unnamed caller may be among the unlisted', async () => {
+  const scanner = {
+    timeoutMs: 0,
+    ask: async (_task: string, { meaning }: { meaning: object }) => JSON.stringify(meaning),
+  };
+  const { body } = await new Recall({ scanner, ingest: {} } as never).recall(
+    {
+      question: 'My dog?',
+      withMatches: false,
+      caller: null,
+      meaningIn: () => assert.fail('the question was sent'),
+    },
+    {
+      scope: { prefixes: ['ada/'], ids: [], terms: [], context: null },
+      range: { since: null, until: null },
+      budgetTokens: 2000,
+      consistency: 'linearizable',
+    },
+    () => '',
+  );
+  assert.equal(JSON.parse(body.toString()).meaning, false);
+});
+
 test('a question is not embedded for a caller that names a chat beyond its credential', async () => {
   const meaning = { questions: { meaningOf: async () => ({ fields: 'embedded' }) } };
   const recall = { recall: (asked: { meaningIn: () => unknown }) => asked.meaningIn() };

@@ -154,6 +154,33 @@ test('a vector that was being computed is not stored after a change', async () =
   assert.deepEqual(await seqsWithVector('late'), [3]);
 });
 
+test('a text that is erased while its call waits for others is not sent', async () => {
+  const releaseFirst = hold('Blocker');
+  await say('blocker', ['Blocker.']);
+  await until('the call that holds up the job', () => model.timesGot('Blocker') > 0);
+  // Each has a bill of its own, and so a call of its own.
+  const ids = ['a', 'b', 'c', 'd', 'e'].map((name) => `queued-${name}`);
+  for (const id of ids) await say(id, [`Text of ${id}.`], { metadata: { app: id } });
+  for (const id of ids) await archived(id);
+  const release = hold('Text of queued');
+  releaseFirst();
+  await until('four calls', () => model.timesGot('Text of queued') === 4);
+  const waiting = ids.find((id) => model.timesGot(id) === 0) ?? assert.fail();
+  await send(`/contexts/${waiting}/messages/1?erase=true`, 'DELETE');
+  await archived(waiting);
+  release();
+  await say('afterwards', ['Afterwards.']);
+  await embedded('afterwards');
+  assert.equal(model.timesGot(waiting), 0);
+});
+
+test('a system prompt is not sent', async () => {
+  const messages = [{ role: 'system', content: 'Confidential rules.' }, user('Hello there.')];
+  await send('/contexts/prompted/messages', 'POST', { messages, create: {} });
+  await embedded('prompted');
+  assert.deepEqual([await seqsWithVector('prompted'), model.timesGot('Confidential')], [[2], 0]);
+});
+
 test('an edit that is undone before Postgres sees it leaves no vector', async (t) => {
   const release = hold('Busy');
   await say('busy', ['Busy.']);

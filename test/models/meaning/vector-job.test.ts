@@ -31,6 +31,7 @@ async function run(backlog: 0 | 1, fails: (step: Step, round: number) => boolean
     state: async () => ({ name: 'small', dimensions: 1, isListed: true }),
     count: async () => waiting.length,
     next: async () => waiting,
+    unchanged: async (messages: unknown[]) => messages,
     finish: () => take('finish').then(() => (waiting = [])),
   };
   const vectors = { queue, prepare: () => take('prepare'), isPrepared: true, mayWrite: true };
