@@ -74,8 +74,11 @@ function obstacleOf(
   // A history that is never recognised would pay for all its summaries at each call.
   const isNew = destination.kind === 'sought' && info === null && previous === undefined;
   if (isNew && messages.some(isAnswer)) return 'new';
+  const question = lastTurnOf(messages).question.map(({ parts }) => parts);
+  // The bytes of a file say little about its tokens.
+  if (estimate(question.flat().filter(({ type }) => type === 'text')) >= budget) return 'crowded';
   if (own?.isExact === true || previous?.tooLongAt !== undefined) return undefined;
-  const asked = estimate(lastTurnOf(messages).question.map(({ parts }) => parts));
+  const asked = estimate(question);
   const history = body.messageBytes / CHARS_PER_TOKEN - asked;
   return history < DUE_SHARE * (budget - asked) ? 'short' : undefined;
 }

@@ -31,7 +31,9 @@ const summariser = new Summariser({
 });
 after(() => upstream.close());
 let gist = 'The gist.';
+let summariesPaid = 0;
 writer.next.push(function write(seen) {
+  summariesPaid++;
   writer.next.push(write);
   say(seen, gist, { tokens: undefined });
 });
@@ -131,10 +133,17 @@ test('a paused turn is resumed with the summary that its window had no room for'
   assert.deepEqual((await ask('The end.')).slice(0, -1), paused);
 });
 
+test('not even a first summary is written beside questions that fill the budget', async () => {
+  const paidBefore = summariesPaid;
+  await play('full', { ask: longQuestion(1500) });
+  assert.equal(summariesPaid, paidBefore);
+});
+
 test('summaries go on once the questions leave room for them', async () => {
   const ask = (question: string, n: number) => longQuestion(n < 10 ? 1500 : 200)(question);
   const { sent, paid } = await play('eased', { ask });
-  assert.equal(sent, 9);
+  // The first summary is written during the first turn that has room.
+  assert.equal(sent, 8);
   assert.ok(paid > 0);
 });
 
