@@ -193,7 +193,7 @@ export class AppSearch {
       const drafts = await found.conversation.openDrafts();
       if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#newDetached(found);
       const plan = planAfter(found.log, request);
-      if (plan.kind === 'branch') match = await this.#fork(found, plan.atSeq);
+      if (plan.kind === 'fork') match = await this.#fork(found, plan.atSeq);
       else yield { ...this.#turnIn(found, plan), replaces: drafts[0] };
     }
   }

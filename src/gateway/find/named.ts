@@ -47,7 +47,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     messages,
     mode,
     afterSeq: null,
-    mayBranch: call.destination.kind !== 'named',
+    mayFork: call.destination.kind !== 'named',
     replacer: replacerOf(call),
     digest: body.digest,
     key: keyOf(call),
@@ -70,7 +70,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;
     const plan = await planIn(found, { ...request, afterSeq, match });
     if (plan.kind === 'replay') return yield { ...plan, conversation };
-    if (plan.kind === 'branch') {
+    if (plan.kind === 'fork') {
       const id = call.newContext();
       await fork(running, found, { id, atSeq: plan.atSeq });
       return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);

@@ -44,7 +44,7 @@ export interface TurnRequest extends Attempt {
   /** The last message of the response that the request goes on from. */
   readonly afterSeq: number | null;
   /** The request gets a fork if the log continues differently after `afterSeq`. */
-  readonly mayBranch: boolean;
+  readonly mayFork: boolean;
   readonly replacer: Replacer;
   /** Set if the whole log is known to equal the request's beginning (find/log-digest.ts). */
   readonly match?: LogMatch | undefined;
@@ -84,7 +84,7 @@ export type Plan =
   | ReadMore
   /** The request was answered already, and this message ends the answer. */
   | { readonly kind: 'replay'; readonly last: StoredMessage }
-  | { readonly kind: 'branch'; readonly atSeq: number };
+  | { readonly kind: 'fork'; readonly atSeq: number };
 
 /** Throws ApiError: invalid_request, idempotency_conflict, forbidden. */
 export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
@@ -98,8 +98,8 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const firstSeq = log.messages[0]?.seq ?? 0;
   if (request.afterSeq !== null && !log.isWhole && firstSeq > request.afterSeq)
     return { kind: 'readMore', count: 4 * stored.messages.length };
-  const branch = planBranch(log, sent, request);
-  if (branch !== null) return branch;
+  const fork = planFork(log, sent, request);
+  if (fork !== null) return fork;
 
   const prompt = request.mode === 'new' && log.messages.length > 0 ? [] : promptOf(sent);
   const messages = sent.slice(prompt.length);
@@ -169,14 +169,14 @@ function withReferencesResolved(log: LogEnd, sent: readonly SentMessage[]): Reso
 }
 
 /** Plans a fork if log and request continue differently after the previous response. */
-function planBranch(log: LogEnd, sent: readonly ItemMessage[], request: TurnRequest): Plan | null {
-  const { afterSeq, mayBranch } = request;
-  if (afterSeq === null || !mayBranch) return null;
+function planFork(log: LogEnd, sent: readonly ItemMessage[], request: TurnRequest): Plan | null {
+  const { afterSeq, mayFork } = request;
+  if (afterSeq === null || !mayFork) return null;
   const later = log.messages.filter(({ seq }) => seq > afterSeq);
   const items = history.itemsOf(later);
   const { kept } = history.overlapFrom(items, history.itemsOf(sent), 0);
   const hasGoneOn = later.some(receiptOf) || kept < items.length;
-  return hasGoneOn ? { kind: 'branch', atSeq: afterSeq } : null;
+  return hasGoneOn ? { kind: 'fork', atSeq: afterSeq } : null;
 }
 
 interface Shared {

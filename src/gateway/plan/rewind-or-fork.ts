@@ -41,10 +41,10 @@ export function planOpening(messages: readonly SentMessage[]): AppPlan {
 export function planAfter(
   log: LogEnd,
   request: AnchoredRequest & { readonly mayWrite: boolean },
-): AppPlan | Extract<Plan, { kind: 'branch' }> {
+): AppPlan | Extract<Plan, { kind: 'fork' }> {
   const { keptSeq, removed, added } = overlapAfter(log, request);
   if (removed.length > 0 && (!request.mayWrite || !isOneExchange(removed))) {
-    return { kind: 'branch', atSeq: keptSeq };
+    return { kind: 'fork', atSeq: keptSeq };
   }
   const prompt = promptOf(request.messages);
   const edits = promptEdits(log.prompt, prompt);

@@ -23,7 +23,7 @@ function anchored(stored: string, sent: string) {
 function planOf(stored: string, sent: string, mayWrite: boolean): string {
   const { log, request } = anchored(stored, sent);
   const plan = planAfter(log, { ...request, mayWrite });
-  if (plan.kind === 'branch') return `branch at ${plan.atSeq}`;
+  if (plan.kind === 'fork') return `fork at ${plan.atSeq}`;
   assert.equal(plan.questionCount, plan.messages.length);
   return [
     ...plan.edits.map(({ seq }) => `edit ${seq}`),
@@ -40,10 +40,10 @@ const CASES: [name: string, log: string, request: string, plan: string, mayWrite
   ['a regeneration', 'Q1 A1 Q2 A2', 'Q1 A1 Q2', 'rewind to 3, add 0'],
   ['a message that returns after an edit', 'Q1 A1 Q2 Q3 A2', 'Q1 A1 Q9 Q3', 'rewind to 2, add 2, copy 4'],
   ['an answer that an open question follows', 'Q1 A1 Q2 A2 Q3', 'Q1 A1 Q9', 'rewind to 2, add 1'],
-  ['a regeneration, without the right write', 'Q1 A1 Q2 A2', 'Q1 A1 Q2', 'branch at 3', false],
-  ['two exchanges', 'Q1 A1 Q2 A2 Q3 A3', 'Q1 A1 Q2', 'branch at 3'],
+  ['a regeneration, without the right write', 'Q1 A1 Q2 A2', 'Q1 A1 Q2', 'fork at 3', false],
+  ['two exchanges', 'Q1 A1 Q2 A2 Q3 A3', 'Q1 A1 Q2', 'fork at 3'],
   ['four steps', 'Q1 A1 Q2 c1 c2 r1 r2 c3 r3 c4 r4 A2', 'Q1 A1 Q9', 'rewind to 2, add 1'],
-  ['five steps', 'Q1 A1 Q2 c1 r1 c2 r2 c3 r3 c4 r4 A2', 'Q1 A1 Q9', 'branch at 2'],
+  ['five steps', 'Q1 A1 Q2 c1 r1 c2 r2 c3 r3 c4 r4 A2', 'Q1 A1 Q9', 'fork at 2'],
   ['an answer of several messages', 'Q1 A1 Q2 A2 A3', 'Q1 A1 Q9', 'rewind to 2, add 1'],
   ['another system prompt', 'S1 Q1 A1', 'S2 Q1 A1 Q2', 'edit 1, add 1'],
   ['another system prompt, without the right write', 'S1 Q1 A1', 'S2 Q1 A1 Q2', 'add 1, other prompt', false],

@@ -81,7 +81,7 @@ function requestOf(words: string, more: Partial<TurnRequest>): TurnRequest {
     messages: messagesOf(words),
     mode: 'any',
     afterSeq: null,
-    mayBranch: false,
+    mayFork: false,
     replacer: null,
     digest: 'r',
     key: undefined,
@@ -95,7 +95,7 @@ function requestOf(words: string, more: Partial<TurnRequest>): TurnRequest {
 function described(plan: Plan): string {
   if (plan.kind === 'readMore') return 'read more';
   if (plan.kind === 'replay') return `replay ${plan.last.seq}`;
-  if (plan.kind === 'branch') return `branch at ${plan.atSeq}`;
+  if (plan.kind === 'fork') return `fork at ${plan.atSeq}`;
   const textOf = (message: ItemMessage | null) =>
     String(message?.parts[0]?.['text'] ?? message?.id ?? 'nothing');
   const words = plan.messages.map((message, i) =>
@@ -116,7 +116,7 @@ const retry = (digest: string, key?: string) => ({ digest, key, isRetry: true })
 
 const NEW = { mode: 'new' } as const;
 const WHOLE = { mode: 'whole' } as const;
-const AFTER_2 = { ...NEW, afterSeq: 2, mayBranch: true };
+const AFTER_2 = { ...NEW, afterSeq: 2, mayFork: true };
 
 const TABLE: readonly [
   name: string,
@@ -203,27 +203,21 @@ const TABLE: readonly [
   ['a reference to an item', 'Q1 A1', 'Q1 &A1 Q2', '| Q2 (whole)'],
   ['a reference that repeats an item', 'Q1 A1 Q2 A2', '&A1 Q3', '| A1=2 Q3', { mode: 'new' }],
   ['a reference to an unread item', '… Q5 A5', '&A1 Q6', 'read more'],
-  [
-    'a response that goes on',
-    'Q1 A1:r',
-    'Q2',
-    '| Q2',
-    { mode: 'new', afterSeq: 2, mayBranch: true },
-  ],
+  ['a response that goes on', 'Q1 A1:r', 'Q2', '| Q2', { mode: 'new', afterSeq: 2, mayFork: true }],
   [
     'a second answer to a response',
     'Q1 A1:r Q2 A2:s',
     'Q3',
-    'branch at 2',
-    { mode: 'new', afterSeq: 2, mayBranch: true },
+    'fork at 2',
+    { mode: 'new', afterSeq: 2, mayFork: true },
   ],
   ['the same in a named context', 'Q1 A1:r Q2 A2:s', 'Q3', 'rewind to 2, | Q3', { afterSeq: 2 }],
   ['a response before the log’s end', '… Q5 A5', 'Q6', 'read more', { afterSeq: 2 }],
   ['a response that opens the log’s end', '… A5:s', 'Q6', '| Q6', { afterSeq: 11 }],
   ['a response just before the log’s end', '… Q5 A5', 'Q6', 'read more', { afterSeq: 10 }],
   ['a stored question after a response', 'Q1 A1:s Q2', 'Q2', '|', AFTER_2],
-  ['another question after a response', 'Q1 A1:s Q2', 'Q3', 'branch at 2', AFTER_2],
-  ['a later response as input', 'Q1 A1:s Q2 A2:t', 'Q2 A2 Q3', 'branch at 2', AFTER_2],
+  ['another question after a response', 'Q1 A1:s Q2', 'Q3', 'fork at 2', AFTER_2],
+  ['a later response as input', 'Q1 A1:s Q2 A2:t', 'Q2 A2 Q3', 'fork at 2', AFTER_2],
   [
     'a retry of half a response',
     'Q1 A1:s Q2 A2:r?',
