@@ -239,6 +239,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/archiver/positions/status.test.ts',
     test: 'each state is true, and ok is reported only while archiving works',
   },
+  'filter-denies-new-mark': {
+    source: 'src/replication/machine.ts',
+    from: 'this.marks.get(group)?.add(write.key)',
+    to: 'void 0',
+    file: 'test/replication/key-filter.test.ts',
+    test: 'finds a mark that was applied after the scan',
+  },
   'failing-is-ok': {
     source: 'archiver/positions/node-report.ts',
     from: 'jobFailure !== null',

@@ -3,8 +3,12 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import fc from 'fast-check';
+import { EntryType } from '../../raft/types.ts';
+import { groupOf } from '../../src/base/context-id.ts';
+import { COMMAND_FORMAT, encodeCommand, findMarks } from '../../src/contexts/index.ts';
 import { IDLE_WRITES_MAX, KeyFilter, type KeyScan } from '../../src/replication/key-filter.ts';
 import { Machine } from '../../src/replication/machine.ts';
+import { begin, end } from '../contexts/marks/calls.ts';
 import { MemoryStorage } from './memory-storage.ts';
 
 const named = (count: number): string[] =>
@@ -96,6 +100,20 @@ it('never denies a stored key, in any order of writes, deletes and pages', async
     }
   });
   await fc.assert(property, { numRuns: 50, seed: 1, endOnFailure: true });
+});
+
+it('finds a mark that was applied after the scan', async () => {
+  const machine = new Machine(new MemoryStorage(), (_, reason) => assert.fail(reason));
+  const group = groupOf('c');
+  for (const key of named(50)) {
+    machine.rows(group).get('mark', '', key);
+    await turn();
+  }
+  for (const command of [begin('c', 0), end('c', ['new'])]) {
+    const data = encodeCommand(command, COMMAND_FORMAT);
+    machine.apply(group, { term: 1, index: 1, type: EntryType.normal, data });
+  }
+  assert.equal(findMarks(machine.rows(group), ['new'])[0]?.context, 'c');
 });
 
 for (const event of ['restored', 'forget'] as const) {

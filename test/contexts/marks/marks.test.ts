@@ -7,8 +7,6 @@ import {
   findMarks,
   removalOf,
   type Command,
-  type CommandOf,
-  type Usage,
 } from '../../../src/contexts/index.ts';
 import {
   append,
@@ -19,54 +17,16 @@ import {
   TOMBSTONE,
   user,
 } from '../../support/contexts-fixture.ts';
+import { begin, end } from './calls.ts';
 
 const NOW = 1_700_000_000_000;
-const REPORT: Usage = {
-  version: 1,
-  inputTokens: 0,
-  outputTokens: 0,
-  cachedTokens: 0,
-  toolTokens: 0,
-};
 
 function run(rows: MemoryRows, command: Command, stampMs = NOW): void {
   assert.equal(codeOf(rows.run(command, stampMs).reply), 'ok');
 }
 
 function ask(rows: MemoryRows, context: string): void {
-  const version = rows.header(context)?.version ?? 0;
-  run(rows, {
-    type: 'call_begin',
-    context,
-    call: 'call',
-    report: REPORT,
-    ttlSeconds: 10,
-    metadataText: Buffer.from('{}'),
-    bytesMax: 1000,
-    create: {},
-    turn: {
-      ifVersion: version,
-      arrivalVersion: version,
-      replaces: '',
-      idempotency: null,
-      put: null,
-      edits: [],
-      append: append([user()]),
-      copies: [],
-    },
-  });
-}
-
-function end(context: string, marks: readonly string[]): CommandOf<'call_end'> {
-  const plain = { report: null, chunks: [], idempotency: null, takeBack: null };
-  return {
-    type: 'call_end',
-    context,
-    call: 'call',
-    answer: append([assistant()]),
-    marks,
-    ...plain,
-  };
+  run(rows, begin(context, rows.header(context)?.version ?? 0));
 }
 
 function turn(rows: MemoryRows, context: string, ...marks: string[]): void {
