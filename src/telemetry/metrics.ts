@@ -194,7 +194,7 @@ const SAMPLED: readonly (readonly [name: string, help: string, read: (state: Nod
   ['fastpaca_disk_free_bytes', 'Free bytes on the disk of the data directory.', ({ disk }) => disk.freeBytes],
   ['fastpaca_contexts_hot', 'Contexts whose content is on this node.', ({ cooling }) => cooling.contexts.hot],
   ['fastpaca_contexts_cold', 'Contexts of this node whose content is only in the archive.', ({ cooling }) => cooling.contexts.cold],
-  ['fastpaca_contexts_lost', 'Contexts of this node that the archive has lost for good, in whole or in part.', ({ contextsLost }) => contextsLost],
+  ['fastpaca_contexts_lost', 'Contexts of this node that the archive has lost in whole or in part, once an operator has adopted it.', ({ contextsLost }) => contextsLost],
   ['fastpaca_disk_guarded', '1 while automatic moves to the archive keep a fifth of the disk free.', ({ cooling }) => Number(cooling.isDiskGuarded)],
   ['fastpaca_backup_finished_seconds', 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.', ({ backups }) => (backups.finished?.at ?? 0) / 1000],
   ['fastpaca_backup_failed_seconds', 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.', ({ backups }) => (backups.failed?.at ?? 0) / 1000],
