@@ -9,7 +9,13 @@ import type { StoredConversation } from '../find/stored-conversation.ts';
 import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { Choice, Protocol, Window } from '../protocols/protocol.ts';
-import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
+import {
+  chooseMessages,
+  estimateTexts,
+  isAnswer,
+  isCompaction,
+  isQuestion,
+} from './cut-request.ts';
 
 /** A read for this budget leaves out nothing of the stored window. */
 const WHOLE_BUDGET = 2 ** 31 - 1;
@@ -36,6 +42,8 @@ export interface OwnCut {
   readonly freshCount: number;
   readonly equalsWindow: boolean;
   readonly hasSummary: boolean;
+  /** Tokens by which the texts of `own` exceed the window's. Negative if they are shorter. */
+  readonly addedTokens: number;
 }
 
 export function cutByWindow({ fields, messages: list }: Window, input: Input): OwnCut {
@@ -67,7 +75,15 @@ export function cutByWindow({ fields, messages: list }: Window, input: Input): O
   const rest = shown.filter((message, i) => i !== summaryAt && !isRecalled(message));
   const own = request.filter((_, i) => chosen.has(i));
   const equalsWindow = isExact && summary === list[summaryAt] && keysOf(own) === keysOf(rest);
-  return { messages, own, freshCount, equalsWindow, hasSummary: summary !== undefined };
+  const addedTokens = estimateTexts(spoken(own)) - estimateTexts(spoken(rest));
+  return {
+    messages,
+    own,
+    freshCount,
+    equalsWindow,
+    hasSummary: summary !== undefined,
+    addedTokens,
+  };
 }
 
 function validMessages({ kept, dropped }: Choice, freshCount: number, { protocol, body }: Input) {
@@ -93,6 +109,10 @@ function isSummary({ parts: [part] }: ItemMessage): boolean {
 }
 
 /** A window of the Responses API has its system prompt elsewhere. */
+function spoken(messages: readonly ItemMessage[]): ItemMessage[] {
+  return messages.filter((message) => !isSystem(message));
+}
+
 function keysOf(messages: readonly ItemMessage[]): string {
-  return JSON.stringify(itemKeysOf(messages.filter((message) => !isSystem(message))));
+  return JSON.stringify(itemKeysOf(spoken(messages)));
 }

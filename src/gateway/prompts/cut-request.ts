@@ -129,6 +129,11 @@ export function estimate(value: unknown): number {
   return Buffer.byteLength(JSON.stringify(value)) / CHARS_PER_TOKEN;
 }
 
+/** Without files, whose bytes say little about their tokens. */
+export function estimateTexts(messages: Messages): number {
+  return estimate(messages.flatMap(({ parts }) => parts.filter(isText)));
+}
+
 /** The first message of each answer. Reasoning before an answer is part of it. */
 function answerStarts(messages: Messages): number[] {
   const starts: number[] = [];

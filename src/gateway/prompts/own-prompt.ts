@@ -163,11 +163,13 @@ function tokensByBytes({ messages }: Cut): number {
   return listBytes(messages) / CHARS_PER_TOKEN;
 }
 
-function tokensByWindow({ messages, window, isWindow }: Cut): number {
+function tokensByWindow({ messages, window, isWindow, addedTokens }: Cut): number {
   const { instructions, system, used_tokens: usedTokens } = window.fields;
   if (isWindow) return usedTokens;
   // The system prompt is outside the message list, in the window and in the cut.
   const systemBytes = system == null ? 0 : JSON.stringify(system).length;
   const windowBytes = listBytes(window.messages) + systemBytes + (instructions?.length ?? 0);
-  return (usedTokens * (listBytes(messages) + systemBytes)) / windowBytes;
+  const scaled = (usedTokens * (listBytes(messages) + systemBytes)) / windowBytes;
+  // A window of short messages is mostly JSON, so scaling it undercounts longer texts.
+  return addedTokens > 0 ? Math.max(scaled, usedTokens + addedTokens) : scaled;
 }

@@ -20,7 +20,14 @@ import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemKeysOf } from '../plan/history.ts';
 import { promptOf, type WritePlan } from '../plan/log-changes.ts';
 import type { CallSettings } from '../plan/settings.ts';
-import { estimate, hasResults, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
+import {
+  estimate,
+  estimateTexts,
+  hasResults,
+  isAnswer,
+  isCompaction,
+  isQuestion,
+} from './cut-request.ts';
 
 /**
  * Passages fill the window long before the request. Summaries begin when the history takes this
@@ -74,11 +81,10 @@ function obstacleOf(
   // A history that is never recognised would pay for all its summaries at each call.
   const isNew = destination.kind === 'sought' && info === null && previous === undefined;
   if (isNew && messages.some(isAnswer)) return 'new';
-  const question = lastTurnOf(messages).question.map(({ parts }) => parts);
-  // The bytes of a file say little about its tokens.
-  if (estimate(question.flat().filter(({ type }) => type === 'text')) >= budget) return 'crowded';
+  const { question } = lastTurnOf(messages);
+  if (estimateTexts(question) >= budget) return 'crowded';
   if (own?.isExact === true || previous?.tooLongAt !== undefined) return undefined;
-  const asked = estimate(question);
+  const asked = estimate(question.map(({ parts }) => parts));
   const history = body.messageBytes / CHARS_PER_TOKEN - asked;
   return history < DUE_SHARE * (budget - asked) ? 'short' : undefined;
 }

@@ -170,3 +170,17 @@ test('a result that is too large for the model spoils no later question', async 
   state.history.push(calling, result);
   assert.equal((await turn()).status, 200);
 });
+
+test('a set budget holds although the history has longer questions than the log', async () => {
+  const history: Message[] = [];
+  model.next.length = 0;
+  for (let n = 0; n < 24; n++) {
+    const answer = telling(`A${n}`);
+    model.next.push((seen) => say(seen, answer, { tokens: undefined }));
+    const messages = [...history, user(`Short form ${n}`)];
+    await post('rewriting', { model: 'gpt-4o', messages }, { 'fastpaca-budget': '2000' });
+    assert.ok(tokensOf(got()) <= 2000, `${tokensOf(got())} tokens in turn ${n}`);
+    history.push(user(`Q${n} ${words(170)}`), assistant(answer));
+  }
+  assert.ok(tokensOf(got()) > 1000, `${tokensOf(got())} tokens`);
+});
