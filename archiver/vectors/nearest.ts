@@ -33,7 +33,10 @@ export interface NearVector {
   readonly nearness: number;
 }
 
-/** A vector that equals the mean has the distance NaN. Of equal texts, only the newest counts. */
+/**
+ * A vector that equals the mean has the distance NaN. Of equal texts, only the newest counts.
+ * pgvector's `avg` is several times slower than its `sum`.
+ */
 const nearest = (extension: string): string => `
 WITH scope AS NOT MATERIALIZED (
   SELECT v.* FROM unnest($1::text[]) AS c(id), LATERAL (
@@ -42,8 +45,10 @@ WITH scope AS NOT MATERIALIZED (
       AND inserted_at <@ tstzrange(to_timestamp($5::float8 / 1000), to_timestamp($6::float8 / 1000))
     ORDER BY seq DESC OFFSET 0) AS v
   LIMIT ${COMPARED_MAX}
+), total AS (
+  SELECT ${extension}.sum(embedding) AS sum, count(*) AS count FROM scope
 ), centre AS MATERIALIZED (
-  SELECT ${extension}.avg(embedding) AS mean FROM scope
+  SELECT ARRAY(SELECT unnest(sum::real[])::float8 / count)::${extension}.vector AS mean FROM total WHERE count > 0
 ), compared AS (
   SELECT DISTINCT ON (hash) context_id, seq, hash, coalesce(nullif(${extension}.cosine_distance(
     embedding OPERATOR(${extension}.-) (SELECT mean FROM centre),

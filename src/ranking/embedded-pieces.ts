@@ -31,17 +31,27 @@ export function nearnessBySpan(
   near: readonly NearPiece[],
 ): Map<number, number> {
   const bySpan = new Map<number, number>();
-  const whole = spans[0]?.message.text ?? '';
-  const pieces = piecesOf(line);
+  const hashes = spans.map((span) => crc32(textOf(span)));
+  let pieces: EmbeddedPiece[] | undefined;
   for (const { hash, nearness } of near) {
-    const piece = pieces.find((one) => one.hash === hash);
-    if (piece === undefined) continue;
-    const found = whole.indexOf(piece.text.slice(0, BEGINNING_LENGTH), piece.start);
-    const middle = Math.max(found, piece.start) + piece.text.length / 2;
-    const index = spans.findIndex(({ end }) => middle < end);
+    let index = hashes.indexOf(hash);
+    // Only a message with thinking, or a changed one, must be parsed again.
+    if (index === -1) {
+      pieces ??= piecesOf(line);
+      const piece = pieces.find((one) => one.hash === hash);
+      index = piece === undefined ? -1 : indexOfMiddle(piece, spans);
+    }
     if (index !== -1) bySpan.set(index, Math.max(nearness, bySpan.get(index) ?? 0));
   }
   return bySpan;
+}
+
+/** The span that has the middle of the piece; -1 if none has. */
+function indexOfMiddle(piece: EmbeddedPiece, spans: readonly Span[]): number {
+  const whole = spans[0]?.message.text ?? '';
+  const found = whole.indexOf(piece.text.slice(0, BEGINNING_LENGTH), piece.start);
+  const middle = Math.max(found, piece.start) + piece.text.length / 2;
+  return spans.findIndex(({ end }) => middle < end);
 }
 
 /** Servers refuse an empty text. U+FFFC stands for a file. */
