@@ -15,7 +15,7 @@ import { reportOf, type NodeReport } from './positions/node-report.ts';
 import { StaleProof, type ArchiveCluster } from './positions/ports.ts';
 import { PostgresStore } from './positions/store.ts';
 import { isUpToDate, type UpToDateParts } from './positions/up-to-date.ts';
-import { FAULTS } from './positions/verdict.ts';
+import { FAULTS } from './positions/recognise-archive.ts';
 import { Watch } from './positions/watch.ts';
 import { Witnesses } from './positions/witnesses.ts';
 import { Writers } from './positions/writers.ts';
@@ -23,7 +23,7 @@ import { ArchiveSetupError, Breaker, errorText, publicText, type Queryable } fro
 import { provedClient, type PostgresWriters } from './proved-client.ts';
 import { ArchiveReader } from './reader.ts';
 import { lackingContexts } from './repair/counts.ts';
-import { MissingRows } from './repair/missing-rows.ts';
+import { MissingRows } from './repair/count-before-trim.ts';
 import { Repair } from './repair/repair.ts';
 import { rewrite } from './repair/rewrite.ts';
 import { ArchiveSearch } from './search.ts';

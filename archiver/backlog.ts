@@ -10,7 +10,7 @@ import { splitRow, type ArchiveMessage } from './archived-rows.ts';
 import { callsFrom, unarchivedCalls, withPrices, type CallPrices, type CallSlice, type PricedCall } from './model-calls.ts';
 import type { GroupWriter } from './positions/group-writer.ts';
 import type { ArchiveGroups } from './positions/ports.ts';
-import { Trims, type TrimRun } from './trims.ts';
+import { Trims, type TrimRun } from './trim-queue.ts';
 import type { LossKeeper } from './repair/loss-keeper.ts';
 
 const PAGE = 500;

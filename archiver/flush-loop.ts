@@ -13,12 +13,12 @@ import type { IndexCleaner } from './index-cleaner.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ContextSlice, GroupWriters, PendingContext, SliceStart } from './backlog.ts';
 import { StaleProof } from './positions/ports.ts';
-import { FAULTS } from './positions/verdict.ts';
+import { FAULTS } from './positions/recognise-archive.ts';
 import type { Watch } from './positions/watch.ts';
 import { ArchiveSetupError, Breaker, errorText, isTimeout, publicText, type Queryable } from './postgres.ts';
 import { provedClient, type PostgresWriters } from './proved-client.ts';
 import type { Repair } from './repair/repair.ts';
-import { stopSampling } from './statistics.ts';
+import { stopSampling } from './no-content-in-statistics.ts';
 import { writeBatch } from './writer.ts';
 
 /** Message bodies in a batch; one message may exceed it. */

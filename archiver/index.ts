@@ -4,7 +4,7 @@
  */
 import type { Archive } from './archive.ts';
 import type { ArchiveNode } from './backlog.ts';
-import type { ArchiveFiller } from './filler.ts';
+import type { ArchiveFiller } from './fill-from-backup.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ArchiveCluster } from './positions/ports.ts';
 import { connectionWarnings } from './setup-checks.ts';
@@ -22,7 +22,7 @@ export type { NewImage } from './images/writer.ts';
 export type { LossKeeper } from './repair/loss-keeper.ts';
 export { parseDatabase, postgresVariables } from './connections/database-url.ts';
 export { ArchiveSetupError, errorText, isBlocked, publicText } from './postgres.ts';
-export { storable } from './facts/storable.ts';
+export { storable } from './facts/storable-text.ts';
 export { archivedIds } from './repair/surplus.ts';
 export type { SurplusNode } from './repair/surplus-rows.ts';
 export { NO_FINDINGS, sumOf, surveyLosses, surveySurplus, withTables, type Findings } from './repair/survey.ts';
@@ -35,7 +35,7 @@ export { StaleProof, type AckedGroup } from './positions/ports.ts';
 export type { ArchiveState, NodeReport } from './positions/node-report.ts';
 export { ackedHere } from './positions/up-to-date.ts';
 export { applyToRecord, isOwnPosition, type ArchiveRecord, type RecordCommand } from './positions/record.ts';
-export { FAULTS, type Fault } from './positions/verdict.ts';
+export { FAULTS, type Fault } from './positions/recognise-archive.ts';
 export type { NearVector, VectorScope } from './vectors/nearest.ts';
 export type { VectorModel, WaitingMessage } from './vectors/queue.ts';
 export type { ArchiveVectors } from './vectors/vectors.ts';
@@ -50,5 +50,5 @@ export async function openArchive(options: ArchiveOptions, node: ArchiveNode, cl
 
 /** Opens an empty archive for a restore. */
 export async function openFiller(config: ArchiveOptions['config']): Promise<ArchiveFiller> {
-  return (await import('./filler.ts')).ArchiveFiller.open(config);
+  return (await import('./fill-from-backup.ts')).ArchiveFiller.open(config);
 }

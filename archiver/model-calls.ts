@@ -16,7 +16,7 @@ import {
 } from '../src/contexts/records/index.ts';
 import { fromExcluded } from './parameters.ts';
 import type { Queryable } from './postgres.ts';
-import { storableText } from './facts/storable.ts';
+import { storableText } from './facts/storable-text.ts';
 
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;

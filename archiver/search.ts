@@ -14,7 +14,7 @@ import type { ArchiveOptions } from './options.ts';
 import { StaleProof } from './positions/ports.ts';
 import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText, type Queryable } from './postgres.ts';
 import { sqlScopeOf, type SearchScope, type SqlScope } from './search-scope.ts';
-import { storable } from './facts/storable.ts';
+import { storable } from './facts/storable-text.ts';
 
 /** Characters of a message that are indexed. */
 const TEXT_MAX = 20_000;
@@ -233,7 +233,7 @@ FROM (
 ) AS shown WHERE (SELECT ${EXACT_FLOATS}) ORDER BY score DESC, inserted_at DESC, context_id DESC, seq DESC`;
 
 /**
- * Postgres has no statistics of words (statistics.ts), so a search chooses its plan. The planner expects few contexts from the
+ * Postgres has no statistics of words (no-content-in-statistics.ts), so a search chooses its plan. The planner expects few contexts from the
  * bare NOT EXISTS and starts with them; below an OR it expects half of them, and starts with the index of words.
  */
 function plansFor(hasField: string, scope: SqlScope) {

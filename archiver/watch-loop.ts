@@ -2,7 +2,7 @@
 import { Job } from '../src/base/job.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { Keeper } from './positions/keeper.ts';
-import { FAULTS } from './positions/verdict.ts';
+import { FAULTS } from './positions/recognise-archive.ts';
 import type { Watch } from './positions/watch.ts';
 import type { Witnesses } from './positions/witnesses.ts';
 import { ArchiveSetupError, errorText, publicText } from './postgres.ts';

@@ -16,7 +16,7 @@ import { bytesArray, columnsOf, int8Array } from './parameters.ts';
 import { BY_INDEX, errorText, isDataError, type Queryable } from './postgres.ts';
 import { deleteFormerRows } from './repair/remains.ts';
 import { LIST_UNINDEXED } from './search.ts';
-import { storable, storableJson, textOfLiteral } from './facts/storable.ts';
+import { storable, storableJson, textOfLiteral } from './facts/storable-text.ts';
 
 export interface BatchResult {
   rowsInserted: number;

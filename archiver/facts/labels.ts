@@ -12,7 +12,7 @@ import {
 } from '../../src/contexts/records/index.ts';
 import type { ContextSlice } from '../backlog.ts';
 import { fromExcluded } from '../parameters.ts';
-import { storableText } from './storable.ts';
+import { storableText } from './storable-text.ts';
 
 const CHANGING =
   'app, user_id, session_id, continues, incarnation, config_revision, version, branches';

@@ -21,7 +21,7 @@ import {
 } from '../../src/contexts/records/index.ts';
 import type { ArchivedMessage } from '../archived-rows.ts';
 import { int8Array } from '../parameters.ts';
-import { storableText } from './storable.ts';
+import { storableText } from './storable-text.ts';
 
 const KINDS = { [PartRole.call]: 'call', [PartRole.result]: 'result', [PartRole.both]: 'both' };
 

@@ -1,12 +1,12 @@
 /**
- * Migration 13: up to 0.3.0, a column was NULL if Postgres refused any of it (storable.ts). The
+ * Migration 13: up to 0.3.0, a column was NULL if Postgres refused any of it (storable-text.ts). The
  * backfill looks for such rows once, lists them in `fastpaca_unfilled`, and fills their columns.
  */
 import { joinRow, splitRow, type ArchivedMessage } from '../archived-rows.ts';
 import { columnsOf } from '../parameters.ts';
 import { isDataError, type Queryable } from '../postgres.ts';
 import { LIST_UNINDEXED } from '../search.ts';
-import { storableJson, textOfLiteral } from './storable.ts';
+import { storableJson, textOfLiteral } from './storable-text.ts';
 import { grantToWriters, WRITES_FACTS } from './schema.ts';
 
 /** Rows that one step checks. */

@@ -8,7 +8,7 @@
  *   3. Views of facts raise an error while facts are missing (`fastpaca_filled`).
  *
  * New columns in `contexts` or `model_calls`, such as `user_id` or `status`, would make queries
- * ambiguous that work today. Columns with content have no statistics: see ../statistics.ts.
+ * ambiguous that work today. Columns with content have no statistics: see ../no-content-in-statistics.ts.
  */
 
 /** A transaction sets it to `on` if it writes the facts of its rows. */

@@ -7,7 +7,7 @@ import type { Queryable } from '../postgres.ts';
 import { provedClient, type PostgresWriters } from '../proved-client.ts';
 import { findLosses, headersOf } from '../repair/losses.ts';
 import { lostImages } from '../repair/lost-images.ts';
-import type { MissingRows } from '../repair/missing-rows.ts';
+import type { MissingRows } from '../repair/count-before-trim.ts';
 import type { ImageName } from './image.ts';
 import { deleteImage } from './queries.ts';
 import { writeImages, type NewImage } from './writer.ts';

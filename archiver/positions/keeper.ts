@@ -11,7 +11,7 @@
 import { isMajority, majorityAgrees } from './majority.ts';
 import type { ArchiveCluster, PositionStore, Report } from './ports.ts';
 import { isSamePosition, nextPosition, type ClusterPosition } from './record.ts';
-import { isFault } from './verdict.ts';
+import { isFault } from './recognise-archive.ts';
 import type { Observation, Watch } from './watch.ts';
 
 export interface KeeperOptions {

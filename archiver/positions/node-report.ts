@@ -1,7 +1,7 @@
 /** A node's answer about its database: the positions for other nodes, and the state for operators. */
 import { publicText } from '../postgres.ts';
 import type { Report } from './ports.ts';
-import type { Fault } from './verdict.ts';
+import type { Fault } from './recognise-archive.ts';
 import type { Watch } from './watch.ts';
 
 /**

@@ -6,7 +6,7 @@ import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { archiveState, NO_POSITION, precedes } from '../../src/contexts/records/index.ts';
 import { ArchiveSetupError } from '../postgres.ts';
 import type { AckedGroup, ArchiveCluster, ArchiveGroups, PositionStore } from './ports.ts';
-import { FAULTS } from './verdict.ts';
+import { FAULTS } from './recognise-archive.ts';
 
 export interface UpToDateParts {
   readonly store: Pick<PositionStore<unknown>, 'read'>;

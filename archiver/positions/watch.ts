@@ -18,7 +18,7 @@ import type {
   Verdict,
 } from './ports.ts';
 import { isSamePosition, type ClusterPosition } from './record.ts';
-import { isFault, judge, type Fault } from './verdict.ts';
+import { isFault, judge, type Fault } from './recognise-archive.ts';
 
 export interface Observation {
   readonly positions: Positions;

@@ -15,7 +15,7 @@ import {
 import { Semaphore } from '../semaphore.ts';
 import { GroupWriter, type WriterParts } from './group-writer.ts';
 import { StaleProof, type Positions, type PositionStore, type RepairKind } from './ports.ts';
-import { isAccepted, lacks } from './verdict.ts';
+import { isAccepted, lacks } from './recognise-archive.ts';
 import type { Watch } from './watch.ts';
 
 /** A group that writes nothing drops its journal after this time. */

@@ -15,8 +15,8 @@ import { provedClient, type PostgresWriters } from '../proved-client.ts';
 import { ContextRepair } from './context-repair.ts';
 import { differingContexts } from './differences.ts';
 import { settleLosses } from './losses.ts';
-import type { MissingRows } from './missing-rows.ts';
-import { refillTables } from './refill.ts';
+import type { MissingRows } from './count-before-trim.ts';
+import { refillTables } from './rows-from-older-images.ts';
 import { changesFor, compare, summariesOf } from './surplus-changes.ts';
 import { deleteSurplus, deleteUnknown } from './surplus.ts';
 

@@ -13,7 +13,7 @@ import { hasArchive } from '../migrations.ts';
 import type { Queryable } from '../postgres.ts';
 import type { NamedHeader } from './archived-logs.ts';
 import { findLosses, findSalvage, type Loss } from './losses.ts';
-import { refillsOf } from './refill.ts';
+import { refillsOf } from './rows-from-older-images.ts';
 import { changesFor, compare, summariesOf } from './surplus-changes.ts';
 import type { Surplus, SurplusNode } from './surplus-rows.ts';
 

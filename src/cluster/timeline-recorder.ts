@@ -16,13 +16,13 @@ import {
   neededVoters,
   restartAdvice,
   type DiskSample,
-} from './advice.ts';
+} from './restart-and-disk-advice.ts';
 import { backupEvents } from './backup-records.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
 import { loadTimeline, saveTimeline, validEntries } from './timeline-file.ts';
 import { eventsOf, withPeers } from './timeline-text.ts';
 import { Timeline, type Entry, type Observation } from './timeline.ts';
-import { canSpare } from './topology.ts';
+import { canSpare } from './when-a-node-may-leave.ts';
 import type { TopologyView } from './topology-view.ts';
 
 /** A starting node knows no peers and leaders yet. It records once it is ready, or after this. */

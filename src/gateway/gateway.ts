@@ -12,7 +12,7 @@ import type { Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
 import { messages } from './protocols/messages.ts';
 import { Exchange } from './exchange.ts';
-import { OmissionMemory } from './omit/memory.ts';
+import { OmissionMemory } from './omit/remembered-refusals.ts';
 import { programLeft, type GatewayParts } from './parts.ts';
 import { passOn } from './pass-on.ts';
 import type { Protocol } from './protocols/protocol.ts';
@@ -20,7 +20,7 @@ import { receiptOf } from './end/receipt.ts';
 import { responses, WITHOUT_STATE } from './protocols/responses.ts';
 import { Sender } from './send/sender.ts';
 import { StoredConversation } from './find/stored-conversation.ts';
-import { prependWindow } from './prompts/unkept.ts';
+import { prependWindow } from './prompts/unstored-prompt.ts';
 
 const PROTOCOLS = [chatCompletions, responses, messages];
 /** A call may last this many times as long as the upstream may be silent. */

@@ -8,7 +8,7 @@ import type { Metrics } from '../telemetry/metrics.ts';
 import type { Call, ModelCall } from './call.ts';
 import type { Recipe } from './end/receipt.ts';
 import type { Checkpoint } from './find/fingerprints.ts';
-import type { OmissionMemory } from './omit/memory.ts';
+import type { OmissionMemory } from './omit/remembered-refusals.ts';
 import type { Sender } from './send/sender.ts';
 
 export interface GatewayParts extends CallParts {

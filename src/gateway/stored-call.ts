@@ -134,7 +134,7 @@ export class StoredCall {
 
   /**
    * A command that was on its way has begun the call after all. An erasure does not depend on this:
-   * it finds that command's context, or its fence refuses the command (records/people/fences.ts).
+   * it finds that command's context, or its fence refuses the command (records/people/erasure-fences.ts).
    */
   async #undo(begun: OpenTurn | OpenAside): Promise<void> {
     const { parts, call } = this.#running;

@@ -1,14 +1,13 @@
 /** Drafts: the request bodies that open one and add chunks to it. The body that finishes one is that of an append. */
 import { elementsOf } from '../base/json.ts';
 import { randomUUID } from 'node:crypto';
-import { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX, isDraftId, type CommandOf } from '../contexts/index.ts';
+import { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_DEFAULT, DRAFT_TTL_SECONDS_MAX, isDraftId, type CommandOf } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { closed, invalid } from '../base/validation.ts';
 import { parseFields } from './scanner.ts';
 
 /** Chunks of one call. */
 const CHUNKS_MAX = 1000;
-const TTL_SECONDS_DEFAULT = 60;
 /** Names the newest open draft in the path of a stream. */
 export const LATEST_DRAFT = 'latest';
 const LF = 0x0a;
@@ -25,7 +24,7 @@ export const DRAFT_BODY = {
   ...closed({
     id: { type: 'string', description: 'Your own id: 1 to 128 letters, digits and . _ : -. Makes the call repeatable. Absent: a random one.' },
     metadata: { type: 'object', additionalProperties: true, description: `At most ${DRAFT_METADATA_BYTES_MAX} bytes.` },
-    ttl_seconds: { type: 'integer', minimum: 1, maximum: DRAFT_TTL_SECONDS_MAX, default: TTL_SECONDS_DEFAULT, description: 'The draft expires this long after its last chunk, or a few seconds later.' },
+    ttl_seconds: { type: 'integer', minimum: 1, maximum: DRAFT_TTL_SECONDS_MAX, default: DRAFT_TTL_SECONDS_DEFAULT, description: 'The draft expires this long after its last chunk, or a few seconds later.' },
   }, []),
   examples: [{ id: 'answer-17' }],
 } as const;
@@ -51,7 +50,7 @@ export function parseDraft(body: Buffer, limits: { readonly depthMax: number }):
   if (metadataText.length > DRAFT_METADATA_BYTES_MAX) {
     throw new ApiError('payload_too_large', `metadata has ${metadataText.length} bytes; the limit for a draft is ${DRAFT_METADATA_BYTES_MAX}.`, { path: 'metadata' });
   }
-  return { draft: fields.id === undefined ? randomUUID() : checkDraftId(fields.id, 'id'), metadataText, ttlSeconds: fields.ttl_seconds ?? TTL_SECONDS_DEFAULT };
+  return { draft: fields.id === undefined ? randomUUID() : checkDraftId(fields.id, 'id'), metadataText, ttlSeconds: fields.ttl_seconds ?? DRAFT_TTL_SECONDS_DEFAULT };
 }
 
 /** Validates the body of POST …/drafts/:draft. Throws ApiError: invalid_json, invalid_request, payload_too_large (nesting). */

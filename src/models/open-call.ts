@@ -15,7 +15,7 @@ import type {
 } from '../service/index.ts';
 import type { CallMeter, CallOutcome, MeterParts } from './call-meter.ts';
 import { DraftWriter } from './draft-writer.ts';
-import { persist } from './persist.ts';
+import { persist } from './retry-paid-writes.ts';
 import { isStoreFailure, warnUnrecorded, type UnbilledCalls } from './unbilled-calls.ts';
 
 const REJECTED_MESSAGE_CODES: readonly ErrorCode[] = [

@@ -14,7 +14,7 @@ import { reportReader, type ReportReader } from '../prices/index.ts';
 import { decompressed, type AnswerBody } from './answer-body.ts';
 import { createDispatcher, explainFailure, type ConnectionSettings } from './connection.ts';
 import { readRefusal, type Refusal } from './refusal.ts';
-import { ModelSizes } from './sizes.ts';
+import { ModelSizes } from './model-sizes.ts';
 
 /** A larger body is sent in pieces, which undici does not keep. */
 const JOINED_BYTES_MAX = 64 * 1024;

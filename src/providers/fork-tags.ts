@@ -1,7 +1,7 @@
 /** Tags the parts that a fork copies with what only the history of the source tells (src/contexts/records/part-tags.ts). */
 import { inWindow, tagged, type CopiedMessage, type WindowRead } from '../contexts/index.ts';
 import { mayOpen } from './system-prompt.ts';
-import { copyName, Prompts, signaturesOf } from './prompts.ts';
+import { copyName, Prompts, signaturesOf } from './signed-prompts.ts';
 import { speakerOf } from './stored-parts.ts';
 
 /** Returns the row to store for each message of one `copy` command to the context `to`. */

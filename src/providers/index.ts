@@ -11,7 +11,7 @@ export type { ItemMessage } from './items.ts';
 export { OPENING } from './conversation.ts';
 export { forkTagger } from './fork-tags.ts';
 export { OMISSIONS } from './omissions.ts';
-export { Prompts } from './prompts.ts';
+export { Prompts } from './signed-prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';
 export { shownRow } from './result-notes.ts';

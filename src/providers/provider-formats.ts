@@ -11,7 +11,7 @@ import { NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './formats/openai.ts';
 import { openaiResponses } from './formats/openai-responses.ts';
-import { signaturesOf, type Prompts } from './prompts.ts';
+import { signaturesOf, type Prompts } from './signed-prompts.ts';
 import { shownRow, withFileNotes } from './result-notes.ts';
 import { sourceOf } from './spelling/passages.ts';
 import { renderSpelt } from './spelling/render-spelt.ts';

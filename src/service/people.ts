@@ -126,7 +126,7 @@ export class People {
     return 'left';
   }
 
-  /** Afterwards every earlier write with these hashes is in the index, or is refused (fences.ts). Throws ApiError. */
+  /** Afterwards every earlier write with these hashes is in the index, or is refused (erasure-fences.ts). Throws ApiError. */
   async fence(hashes: readonly number[]): Promise<void> {
     const inGroup = async (group: number): Promise<void> => {
       for (const isFinal of [false, true]) {

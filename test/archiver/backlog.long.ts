@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import { Backlog, type ArchiveNode, type ContextSlice, type PendingContext } from '../../archiver/backlog.ts';
 import { ArchiveReads } from '../../archiver/index.ts';
 import { GroupWriter } from '../../archiver/positions/group-writer.ts';
-import { TRIM_ROWS_AT_ONCE } from '../../archiver/trims.ts';
+import { TRIM_ROWS_AT_ONCE } from '../../archiver/trim-queue.ts';
 import { proposeRestoring } from '../../src/service/restored-messages.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { encodeCommand, NO_POSITION, type ArchiveAck, type Reply } from '../../src/contexts/index.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
-import { stopSampling } from '../../archiver/statistics.ts';
+import { stopSampling } from '../../archiver/no-content-in-statistics.ts';
 import { KeptLog } from '../support/archive/memory-archive.ts';
 import { tool } from '../support/tools.ts';
 import { ANALYTICS_PAGE, QUESTIONS } from './questions.ts';

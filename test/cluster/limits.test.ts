@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { canServe } from '../../cli/src/server-node.ts';
 import { HOST_DEFAULTS } from '../../raft/options.ts';
 import { stopServing } from '../../src/cluster/graceful-stop.ts';
-import { DISK_SAMPLE_MS } from '../../src/cluster/advice.ts';
+import { DISK_SAMPLE_MS } from '../../src/cluster/restart-and-disk-advice.ts';
 import { SYNC_BYTES_MAX } from '../../src/ingest/ingest.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
 

@@ -8,7 +8,7 @@ import {
   neededVoters,
   restartAdvice,
   type ReportedStatus,
-} from '../../src/cluster/advice.ts';
+} from '../../src/cluster/restart-and-disk-advice.ts';
 import { Recorder } from '../../src/cluster/timeline-recorder.ts';
 import { loadTimeline, saveTimeline } from '../../src/cluster/timeline-file.ts';
 import { eventsOf, withPeers } from '../../src/cluster/timeline-text.ts';

@@ -6,7 +6,7 @@ import { billedIn, decodeTerm, departedHashes, erasedSeqs } from '../../src/cont
 import { leftoversTerm, ownershipOf, personHash, RESERVED_MS } from '../../src/contexts/index.ts';
 import { POSITION_FORMAT, ROOM_FORMAT, type Command } from '../../src/contexts/index.ts';
 import { DEFAULT_CONFIG, type AuthoredQuery } from '../../src/contexts/index.ts';
-import { authoredAnswer } from '../../src/reads/share.ts';
+import { authoredAnswer } from '../../src/reads/share-of-person.ts';
 import { People } from '../../src/service/people.ts';
 import * as made from '../support/contexts-fixture.ts';
 import { assistant, system, user } from '../support/contexts-fixture.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { FastifyRequest } from 'fastify';
 import type { Config } from '../../src/config/config.ts';
-import { modelPathOf, passedParts } from '../../src/http/routes/passed-request.ts';
+import { modelPathOf, passedParts } from '../../src/http/routes/passed-path-and-headers.ts';
 
 const KEY = 'the-key-of-the-store';
 const END_USER = 'x-litellm-end-user-id';

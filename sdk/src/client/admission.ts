@@ -1,6 +1,6 @@
 /** Takes the attempts of one call through the client's limits. Its retries share one timeout. */
 import { FastpacaError } from './errors.ts';
-import type { Lane, Place } from './limits.ts';
+import type { Lane, Place } from './in-flight-and-retry-limits.ts';
 import type { WaitQueue } from './wait-queue.ts';
 
 /** A short timeout is meant for one attempt, and must not fail a burst. */

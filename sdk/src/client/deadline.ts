@@ -1,5 +1,5 @@
 /** Timers of one attempt. */
-import type { Kind, Patience } from './patience.ts';
+import type { Kind, Patience } from './give-up-silent-calls.ts';
 import type { Abortable } from './send.ts';
 
 const SILENCE_CHECK_MS = 100;

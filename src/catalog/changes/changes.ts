@@ -15,8 +15,8 @@ import {
   FROM_THE_BEGINNING,
   isOutdated,
   newBookmark,
-} from './bookmark.ts';
-import type { Bookmark, Followed, Place } from './bookmark.ts';
+} from './feed-cursor.ts';
+import type { Bookmark, Followed, Place } from './feed-cursor.ts';
 import { ReplicaChanges } from './replica-changes.ts';
 import type { Change, GroupPage, GroupPlace, LiveGroup, ReplicaParts } from './replica-changes.ts';
 

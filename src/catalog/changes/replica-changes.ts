@@ -25,7 +25,7 @@ import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts'
 import type { GroupIndex } from '../indexes/group-index.ts';
 import type { IndexReader } from '../indexes/indexes.ts';
 import { changeList, DELETED_BIT, positionOf, timeKey } from '../indexes/layout.ts';
-import type { Followed, Place } from './bookmark.ts';
+import type { Followed, Place } from './feed-cursor.ts';
 import type { Changed, RecentChanges } from './recent.ts';
 
 /** Contexts examined for one page: if a filter matches few of them, the page ends early. */

@@ -20,7 +20,7 @@ import { withAuthorsOfRewound } from './people/original-authors.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { findLargeTexts } from '../records/large-texts.ts';
-import { encodeMessageRow, messageOf, RoleKind, validMessages } from '../records/message.ts';
+import { encodeMessageRow, messageOf, validMessages } from '../records/message.ts';
 import type { Link, NewMessage, Place } from '../records/message.ts';
 import { idsOf, indexedSeq, seqOfId } from '../records/message-ids.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -36,11 +36,10 @@ import type { Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCut, taskRules } from '../records/window-history.ts';
 import { RowSource, withWrites } from '../window/window-items.ts';
+import { extendsSystemPrompt } from '../window/what-is-the-system-prompt.ts';
 import { inWindow, logRanges, sameWindow } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
-/** Leading system messages that can be pinned; further ones are ordinary messages. */
-const LEADING_MAX = 64;
 const KEY_UNITS_MAX = 256;
 const DIGEST_BYTES_MAX = 64;
 /** The highest FASTPACA_MAX_DEPTH. The merge is recursive. */
@@ -334,7 +333,7 @@ class WindowGrowth {
   }
 
   add(message: NewMessage, seq: number, links: readonly Link[]): void {
-    if (this.leadingSeq === seq - 1 && message.roleKind === RoleKind.system && seq - this.#removedCount <= LEADING_MAX) this.leadingSeq = seq;
+    if (this.leadingSeq === seq - 1 && extendsSystemPrompt(message, seq - this.#removedCount)) this.leadingSeq = seq;
     const calls = links.flatMap(({ target }) => (target === seq ? [] : [target]));
     // A call must not be in the window without its results, nor they without it.
     if (calls.some((call) => !this.#holds(call))) {

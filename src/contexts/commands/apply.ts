@@ -12,7 +12,6 @@ import { mayHaveEffects, withEffects } from './effects-on-calls.ts';
 import { applyLoss, isLossCommand, namingLoss, withoutImage, type LossCommand } from './losses.ts';
 import { addToLedger } from '../records/calls/ledger.ts';
 import { Transaction, type StepCommand } from './transaction.ts';
-import { listAside } from '../records/draft-rows.ts';
 import { heldByOther, newClaim } from '../records/claims.ts';
 import { isCold } from '../records/archive/cold.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
@@ -25,12 +24,13 @@ import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
 import { withPeople } from './people/note-people.ts';
 import { forgetDepartures, withDepartures } from './people/note-departures.ts';
 import { callerIn } from '../records/people/callers.ts';
-import { isFenced, setFence } from '../records/people/fences.ts';
+import { isFenced, setFence } from '../records/people/erasure-fences.ts';
 import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
-import { expire, purge, purgeDone, purgeIdle, purgeStep } from './purge.ts';
+import { expire } from './when-a-ttl-expires.ts';
+import { purge, purgeDone, purgeIdle, purgeStep } from './purge.ts';
 import { changeSettings, create } from './put.ts';
 import { firstRules } from '../window/refill.ts';
 import { restore } from './restore.ts';
@@ -41,9 +41,9 @@ import { summarise, withSummaryState } from './summarise.ts';
 import { headerWrite, listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 import { plainId } from '../records/tenants.ts';
-import { tombstone, undelete } from './tombstone.ts';
+import { applyToTombstoned, tombstone, undelete } from './tombstone.ts';
 import { reportUsage } from './usage-reports.ts';
-import { mayWithdraw, withWithdrawals } from './withdrawals.ts';
+import { mayWithdraw, withWithdrawals } from './withdrawn-questions.ts';
 import { withWrites } from '../window/window-items.ts';
 
 const CONTEXT_UNITS_MAX = 256;
@@ -220,9 +220,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (command.type === 'tombstone') return tombstone(target);
   if (command.type === 'undelete') return undelete(target);
   if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, commandFormat >= ROOM_FORMAT ? { ...command, ...callerIn(target, command.origin) } : command);
-  // A call aside stores no message, so a deleted context may still renew it.
-  if (header.status !== 'active' && command.type === 'draft_add' && listAside(rows, context).includes(command.draft)) return addToDraft(target, command);
-  if (header.status !== 'active') return refuse('context_tombstoned');
+  if (header.status !== 'active') return applyToTombstoned(target, command);
   switch (command.type) {
     case 'put':
       return changeSettings(target, command, commandFormat);

@@ -21,6 +21,7 @@ export const DRAFT_STEP_ROWS_MAX = 1000;
 /** Added to the size of each row, so that tiny ones are bounded too. */
 export const DRAFT_ROW_BYTES = 64;
 export const DRAFT_METADATA_BYTES_MAX = 1024;
+export const DRAFT_TTL_SECONDS_DEFAULT = 60;
 export const DRAFT_TTL_SECONDS_MAX = 86_400;
 const LF = 0x0a;
 

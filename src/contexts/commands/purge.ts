@@ -7,9 +7,8 @@
 import { textOf } from '../../base/codec.ts';
 import { asObject, parseOr } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, POSITION_FORMAT, ROOM_FORMAT, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, POSITION_FORMAT, ROOM_FORMAT } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
-import { isDrafting } from '../records/draft-rows.ts';
 import { erasedWrite } from '../records/erasures.ts';
 import { appLedgerOf } from '../records/calls/ledger.ts';
 import { indexWrites, termFingerprints } from '../records/metadata-index.ts';
@@ -23,8 +22,6 @@ import { hasten, unlist } from './retention.ts';
 
 /** Rows that one step deletes, so that no entry takes long to apply. */
 export const PURGE_STEP_ROWS_MAX = 1000;
-/** An unfinished fork or restore expires this long after its last copied messages. */
-const COPYING_MS_MAX = 3_600_000;
 
 /** Metadata that names the first context of a gateway's chat. */
 export const ROOT_FIELD = 'root_context';
@@ -45,20 +42,6 @@ export function purgeIdle(rows: Rows, { context, updatedBefore }: CommandOf<'pur
   const purged = isIdleBefore(rows, context, { header, timeMs: updatedBefore });
   const reply = { ok: true, type: 'expire', purged } as const;
   return purged || header.status === 'purged' ? { ...purge(rows, context, header, proposal), reply } : answer(reply);
-}
-
-/** Time at which the context expires, in milliseconds since the epoch; infinite if it does not. */
-export function expiresAt(header: ContextHeader, config: ContextConfig | null): number {
-  const { status, updatedAt } = header;
-  if (status === 'copying') return updatedAt + COPYING_MS_MAX;
-  return status === 'purged' || config === null || config.ttlSeconds === 0 ? Number.POSITIVE_INFINITY : writtenAt(header) + config.ttlSeconds * 1000;
-}
-
-export function expire(rows: Rows, context: string, header: ContextHeader | undefined, proposal: Proposal): Outcome {
-  const { stampMs } = proposal;
-  const isDue = header !== undefined && stampMs >= expiresAt(header, rows.config(context) ?? null);
-  // An answer that is being written counts as a write.
-  return isDue && !isDrafting(rows, context, stampMs) ? erase(rows, context, header, proposal, { ok: true, type: 'expire', purged: true }) : answer({ ok: true, type: 'expire', purged: false });
 }
 
 /** For a purged context. */
@@ -86,7 +69,7 @@ function rootIn(config: ContextConfig | null): { root: string } | null {
   return typeof root === 'string' && ROOT.test(root) && root.isWellFormed() ? { root } : null;
 }
 
-function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
+export function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
   const labels = format >= LIFE_FORMAT ? indexedConfig(rows, context) : (rows.config(context) ?? null);
   const version = Math.max(before.version, before.skipTo ?? 0) + 1;
   // A late repetition of the restore must not bring the context back.

@@ -2,7 +2,8 @@
 import { needsCompaction } from '../records/budget.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { DEFAULT_CONFIG, encodeConfig, FACTS_FORMAT, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
+import { DEFAULT_CONFIG } from '../records/default-settings.ts';
+import { encodeConfig, FACTS_FORMAT, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';

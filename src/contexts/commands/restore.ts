@@ -10,7 +10,6 @@ import type { CommandOf } from '../records/commands.ts';
 import {
   decodeConfig,
   decodeHeader,
-  DEFAULT_CONFIG,
   encodeConfig,
   FACTS_FORMAT,
   FLOOR_FORMAT,
@@ -23,6 +22,7 @@ import {
   STAMP_MAX,
   validConfig,
 } from '../records/context-record.ts';
+import { DEFAULT_CONFIG } from '../records/default-settings.ts';
 import type { ContextConfig, ContextHeader, Restoring } from '../records/context-record.ts';
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
 import { validIdBlock } from '../records/message-ids.ts';
@@ -35,7 +35,8 @@ import type { Rows, Table, Write } from '../records/tables.ts';
 import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
 import { withWrites } from '../window/window-items.ts';
 import { decodeErasures } from '../records/erasures.ts';
-import { expiresAt, indexedConfig, purge, type Proposal } from './purge.ts';
+import { indexedConfig, purge, type Proposal } from './purge.ts';
+import { expiresAt } from './when-a-ttl-expires.ts';
 import { hasten, unlist } from './retention.ts';
 import { withUsedVersions } from './skip-versions.ts';
 import { decodeTracedAuthor } from '../records/people/authors.ts';

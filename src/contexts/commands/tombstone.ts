@@ -1,9 +1,12 @@
 /** `tombstone` closes a context for writes, and `undelete` opens it again. Each takes one version. */
 import type { ContextHeader } from '../records/context-record.ts';
-import { answer, windowEvent } from '../records/outcome.ts';
+import { listAside } from '../records/draft-rows.ts';
+import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCut, type CutRecord } from '../records/window-history.ts';
+import { addToDraft } from './drafts.ts';
+import type { StepCommand } from './transaction.ts';
 
 export function tombstone({ context, header, stampMs }: Target): Outcome {
   const outcome = answer({ ok: true, type: 'tombstone' });
@@ -14,6 +17,13 @@ export function tombstone({ context, header, stampMs }: Target): Outcome {
     events: [{ type: 'tombstoned', context, version }],
     header: { ...header, status: 'tombstoned', version, updatedAt: stampMs },
   };
+}
+
+/** Refuses a write. A call aside stores no message, so it may still be renewed. */
+export function applyToTombstoned(target: Target, command: StepCommand): Outcome {
+  const { rows, context } = target;
+  const isAside = command.type === 'draft_add' && listAside(rows, context).includes(command.draft);
+  return isAside ? addToDraft(target, command) : refuse('context_tombstoned');
 }
 
 /**

@@ -216,10 +216,6 @@ export interface Policy extends ValueOf<typeof POLICY> {}
 export const POLICY_LIMIT_MAX = 10_000;
 /** Each at most KIND_UNITS_MAX long. */
 export const SKIP_KINDS_MAX = 32;
-/** The default before LIFE_FORMAT. From then on a new context has the highest `limit`, so that its budget decides. */
-export const DEFAULT_POLICY: Policy = { strategy: 'last_n', limit: 400, skipKinds: [], targetRatio: 0.5, pin: true };
-/** For a `skip_parts` policy without `skip_kinds`. */
-export const DEFAULT_SKIP_KINDS: readonly string[] = ['tool', 'reasoning'];
 
 export function validPolicy({ strategy, limit, skipKinds, targetRatio, savings }: Policy): boolean {
   if (savings !== undefined && (strategy === 'manual' || savings.keepTools.length > KEEP_TOOLS_MAX)) return false;

@@ -293,7 +293,7 @@ const COMMANDS = {
   purge_owned: withOptional(record({ person: STRING, updatedBefore: nullable(UINT) }), 'hasPosts', BOOL),
   /** Erases some of her messages. `isLast`: she has no others up to `readVersion`. `hasLeftovers`: messages that stay may have her words; needs ROOM_FORMAT. */
   erase_author: withOptional(record({ person: STRING, seqs: list(UINT), readVersion: UINT, isLast: BOOL }), 'hasLeftovers', BOOL),
-  /** See people/fences.ts. It is about a whole group, and has the context ''. */
+  /** See people/erasure-fences.ts. It is about a whole group, and has the context ''. */
   fence: record({ hashes: list(UINT), isFinal: BOOL }),
   /** A request of the origin's person had all messages up to `lastSeq` as its history. */
   repeat_history: record({ lastSeq: UINT }),

@@ -2,7 +2,7 @@
  * Stored records of a context: its settings, and its header with the counters and the window, which every change rewrites. A
  * new setting or header field is a field here, with its default and its bounds.
  */
-import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
+import { AS_COUNTED, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import { fittedBudget, MODEL_FIT, NO_BUDGET } from './calls/model-fit.ts';
 import { APP_LINK, linkAfter } from './calls/app-link.ts';
 import { OWNERSHIP } from './people/ownership.ts';
@@ -49,16 +49,6 @@ export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */
 export const SETTINGS = partial({ ...FIELDS, dialect: STRING, fit: MODEL_FIT, app: APP_LINK });
-
-export const DEFAULT_CONFIG: ContextConfig = {
-  tokenBudget: 8000,
-  triggerRatio: 0.7,
-  policy: DEFAULT_POLICY,
-  // `{}`
-  metadataText: new Uint8Array([0x7b, 0x7d]),
-  model: '',
-  ttlSeconds: 0,
-};
 
 /** The settings after a change. A new budget or model ends the bound that a fit puts on a given budget. */
 export function withSettings(config: ContextConfig, change: Partial<ContextConfig>): ContextConfig {

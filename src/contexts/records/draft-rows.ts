@@ -40,7 +40,7 @@ const BASE_DRAFT = record({
 const CALL_DRAFT = withOptional(BASE_DRAFT, 'call', USAGE);
 const ASKED = record({ version: UINT, lastSeq: UINT });
 export interface Asked extends ValueOf<typeof ASKED> {}
-/** `asked`: the log that ends with the draft's question (commands/withdrawals.ts). Needs ROOM_FORMAT. */
+/** `asked`: the log that ends with the draft's question (commands/withdrawn-questions.ts). Needs ROOM_FORMAT. */
 const DRAFT = withOptional(CALL_DRAFT, 'asked', ASKED, 1);
 export interface Draft extends ValueOf<typeof DRAFT> {}
 export const { encode: encodeDraft, decode: decodeDraft } = row(DRAFT);

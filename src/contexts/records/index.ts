@@ -27,6 +27,7 @@ export { billedCalls, type BilledCalls } from './calls/packed-calls.ts';
 export * from './commands.ts';
 export * from './context-record.ts';
 export * from './copied-messages.ts';
+export * from './default-settings.ts';
 export * from './draft-rows.ts';
 export * from './message.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';
@@ -41,17 +42,11 @@ export {
 } from './past-messages.ts';
 export { isReasoning, tagged, tagsOf } from './part-tags.ts';
 export * from './metadata-index.ts';
-export {
-  decodeTracedAuthor,
-  personInKey,
-  readAuthor,
-  shareOf,
-  tracesOf,
-} from './people/authors.ts';
-export type { Share } from './people/authors.ts';
+export { decodeTracedAuthor, personInKey, readAuthor, tracesOf } from './people/authors.ts';
+export { shareOf, type Share } from './people/what-an-erasure-takes.ts';
 export { departedHashes, hasOutdatedDepartures } from './people/departures.ts';
 export { leftoversTerm } from './people/leftovers.ts';
-export { filterHashes, isFenced, newestFence, personHash } from './people/fences.ts';
+export { filterHashes, isFenced, newestFence, personHash } from './people/erasure-fences.ts';
 export {
   APP_FIELD,
   billedIn,

@@ -3,7 +3,7 @@ import { needsCompaction, usedTokens } from './budget.ts';
 import type { ContextConfig, ContextHeader, ForkedFrom } from './context-record.ts';
 import type { RoleKind } from './message.ts';
 import type { ModelCall } from './calls/model-calls.ts';
-import type { Share } from './people/authors.ts';
+import type { Share } from './people/what-an-erasure-takes.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 

@@ -1,8 +1,6 @@
 /**
- * Definitions of question, turn and step, and the floor: the messages that every window has.
+ * The floor: the messages that every window has.
  *
- * - A question is a user message without tool results. A turn is a question and all that follows
- *   until the next one.
  * - A step is the output of one model call, with the results of its calls. It may be stored as
  *   several messages (OpenAI's items), or as some parts of one message (the AI SDK).
  * - The floor is the system prompt, the newest question and the newest step. UnitSet enforces it.
@@ -17,6 +15,7 @@ import {
   type Place,
 } from '../records/message.ts';
 import { isReasoning, untagged } from '../records/part-tags.ts';
+import { isQuestion } from './what-is-a-question.ts';
 import {
   hasTextResult,
   limiterOf,
@@ -43,10 +42,6 @@ export interface Floor {
   readonly step: readonly Place[];
   /** The step ended the turn before the question, so it leaves if it cannot fit. */
   readonly isStepEarlier: boolean;
-}
-
-export function isQuestion(row: MessageRow): boolean {
-  return row.beginsTurn && row.linkCount === 0;
 }
 
 /** An unknown role may be the model's. */

@@ -12,7 +12,7 @@ import { nullIfGone } from '../find/stored-conversation.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { admittedPayer, promptTokensOf } from '../plan/payer.ts';
 import { settingsFor } from '../plan/settings.ts';
-import { prependWindow } from '../prompts/unkept.ts';
+import { prependWindow } from '../prompts/unstored-prompt.ts';
 import { beginTurn, withMetadata, type OpenTurn } from './turn.ts';
 
 export type OpenAside = Pick<Aside, 'kind' | 'conversation'> &

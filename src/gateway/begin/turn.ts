@@ -21,7 +21,7 @@ import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { settingsFor } from '../plan/settings.ts';
 import { pausedTurnOf, type PausedTurn } from '../prompts/paused-turns.ts';
-import { hasSummaryPolicy, summaryUseOf, withReason } from '../prompts/summary-use.ts';
+import { hasSummaryPolicy, summaryUseOf, withReason } from '../prompts/when-to-use-summary.ts';
 
 /** The history of a request whose program keeps it, and sends it with each call. */
 export type OwnHistory = NonNullable<PlannedTurn['own']> &

@@ -23,7 +23,7 @@ import {
   without,
   withoutPrefill,
 } from '../protocols/contents.ts';
-import type { OmissionMemory } from './memory.ts';
+import type { OmissionMemory } from './remembered-refusals.ts';
 import {
   isFile,
   NOTHING_REFUSED,

@@ -4,7 +4,7 @@ import { GROUP_COUNT } from '../../base/constants.ts';
 import { groupOf } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
-import { Door, type Arrival } from '../door.ts';
+import { Door, type Arrival } from '../admission-door.ts';
 import { bodyOf } from '../operation.ts';
 import { clientOf } from './callers.ts';
 import type { Leaders } from './leader-headers.ts';

@@ -17,10 +17,10 @@ import { RIGHTS } from '../../base/rights.ts';
 import { withAppSettings } from '../../service/index.ts';
 import { seqDetails } from '../hooks/audit-details.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
-import { appInOriginalUrl } from './app-calls.ts';
+import { appInOriginalUrl } from './app-user-and-session.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { toJson } from '../../queries/index.ts';
-import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
+import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
 

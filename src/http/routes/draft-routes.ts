@@ -5,7 +5,7 @@ import { closed } from '../../base/validation.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { PRICE_MS } from '../hooks/tenant-shares.ts';
 import { APPEND_BODY, APPENDED, idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
-import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
+import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONSISTENCY, CONTEXT, count, instant, listOf, READ_ERRORS, ref, text, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten } from './write-answers.ts';

@@ -2,7 +2,7 @@
 import { storedId } from '../../contexts/index.ts';
 import { FORK_BODY, parseFork } from '../../ingest/index.ts';
 import { assertContext } from '../hooks/rights.ts';
-import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
+import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONTEXT, ref, WRITE_ERRORS } from './schemas.ts';
 

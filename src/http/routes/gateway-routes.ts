@@ -21,13 +21,13 @@ import {
   UPSTREAM_CALLS,
   type UpstreamCall,
 } from '../upstream-calls.ts';
-import { headerOf } from '../hooks/own-user.ts';
-import { APP, appNameOf, withoutApp } from './app-calls.ts';
+import { headerOf } from '../hooks/who-is-the-user.ts';
+import { APP, appNameOf, withoutApp } from './app-user-and-session.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { assertBelowDailyLimit } from './daily-limit.ts';
 import { HEADERS, isProvidersChat, turnOf } from './gateway-turn.ts';
 import { IDEMPOTENCY_KEY } from './message-routes.ts';
-import { modelPathOf, passedParts, passesKey } from './passed-request.ts';
+import { modelPathOf, passedParts, passesKey } from './passed-path-and-headers.ts';
 import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
 const NAMED_CALL = /^(?:\/v1)+\/(?:chat\/completions|responses|messages)(?:\?|$)/;

@@ -12,7 +12,7 @@ import { POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { assertRight, prefixToCreate } from '../hooks/rights.ts';
 import { parseText, type ApiRouteDeps } from '../operation.ts';
-import { answersUnstored, appNameOf, appOf, ownerOf, type Sent } from './app-calls.ts';
+import { answersUnstored, appNameOf, appOf, ownerOf, type Sent } from './app-user-and-session.ts';
 import { idempotencyKey } from './message-routes.ts';
 
 export const HEADERS = {

@@ -5,7 +5,7 @@ import { closed, invalid } from '../../base/validation.ts';
 import { parseMessagePatch, PATCH_BODY, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
-import { requesterOf, RETRY_AGE, retryAgeOf, USER_HEADER } from '../hooks/own-user.ts';
+import { requesterOf, RETRY_AGE, retryAgeOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CREATE, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';

@@ -4,7 +4,7 @@ import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } fr
 import { closed, invalid } from '../../base/validation.ts';
 import { assertCompatible, cacheTtlOf, SUMMARY_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
 import { readReport, USAGE_BODY } from '../../prices/index.ts';
-import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
+import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CREATE, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 

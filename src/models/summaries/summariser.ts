@@ -12,7 +12,7 @@ import { headOf } from '../../reads/index.ts';
 import type { AppUpstreams } from '../app-upstreams.ts';
 import type { Payer } from '../call-meter.ts';
 import type { CallParts } from '../open-call.ts';
-import { persist } from '../persist.ts';
+import { persist } from '../retry-paid-writes.ts';
 import { SHRINK } from '../refusal.ts';
 import type { Upstream } from '../upstream.ts';
 import { SummaryAttempts } from './summary-attempts.ts';

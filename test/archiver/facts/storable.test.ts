@@ -1,7 +1,7 @@
 /** JSON on its way into jsonb. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { storable, storableJson } from '../../../archiver/facts/storable.ts';
+import { storable, storableJson } from '../../../archiver/facts/storable-text.ts';
 
 const stored = (json: string) => storableJson(Buffer.from(json)).toString();
 

@@ -13,7 +13,7 @@ import { StaleProof, type ArchiveCluster, type Report } from '../../../archiver/
 import { Watch } from '../../../archiver/positions/watch.ts';
 import { Witnesses } from '../../../archiver/positions/witnesses.ts';
 import { Writers } from '../../../archiver/positions/writers.ts';
-import { MissingRows } from '../../../archiver/repair/missing-rows.ts';
+import { MissingRows } from '../../../archiver/repair/count-before-trim.ts';
 import { groupOf } from '../../../src/base/context-id.ts';
 import {
   archiveErasure,

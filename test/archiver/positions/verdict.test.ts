@@ -2,7 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Positions, StoredGroup, Verdict } from '../../../archiver/positions/ports.ts';
-import { isFault, judge, lacks, type Expected } from '../../../archiver/positions/verdict.ts';
+import {
+  isFault,
+  judge,
+  lacks,
+  type Expected,
+} from '../../../archiver/positions/recognise-archive.ts';
 
 const stored = (count: number): StoredGroup => ({ term: 2, count, repair: null });
 const at = (step: number, run = 'a') => ({ cluster: { run, step } });

@@ -5,7 +5,7 @@ import { digestOf, encodeImage } from '../../../archiver/images/image.ts';
 import { ImageStore } from '../../../archiver/images/store.ts';
 import { StaleProof } from '../../../archiver/positions/ports.ts';
 import type { MessageRange } from '../../../archiver/repair/counts.ts';
-import { MissingRows } from '../../../archiver/repair/missing-rows.ts';
+import { MissingRows } from '../../../archiver/repair/count-before-trim.ts';
 import { rewrite } from '../../../archiver/repair/rewrite.ts';
 import { removalOf } from '../../../src/contexts/index.ts';
 import { memoryNode } from '../../support/archive/memory-positions.ts';

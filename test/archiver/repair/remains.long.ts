@@ -4,7 +4,7 @@ import { after, describe, test, type TestContext } from 'node:test';
 import pg from 'pg';
 import { splitRow } from '../../../archiver/archived-rows.ts';
 import { IndexCleaner } from '../../../archiver/index-cleaner.ts';
-import { stopSampling } from '../../../archiver/statistics.ts';
+import { stopSampling } from '../../../archiver/no-content-in-statistics.ts';
 import { writeBatch } from '../../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../../src/contexts/index.ts';
 import { prepareArchive } from '../../../archiver/migrations.ts';

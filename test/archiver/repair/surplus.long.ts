@@ -6,7 +6,7 @@ import { joinRow, type ArchivedMessage } from '../../../archiver/archived-rows.t
 import { writeImages } from '../../../archiver/images/writer.ts';
 import type { Queryable } from '../../../archiver/postgres.ts';
 import { settleLosses } from '../../../archiver/repair/losses.ts';
-import { refillTables } from '../../../archiver/repair/refill.ts';
+import { refillTables } from '../../../archiver/repair/rows-from-older-images.ts';
 import { readSlice, START } from '../../../archiver/repair/slices.ts';
 import { surveyLosses } from '../../../archiver/repair/survey.ts';
 import { deleteSurplus, deleteUnknown } from '../../../archiver/repair/surplus.ts';

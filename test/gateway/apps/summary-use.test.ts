@@ -4,7 +4,7 @@ import { after, test } from 'node:test';
 import { summaryOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
-import { summaryUseOf } from '../../../src/gateway/prompts/summary-use.ts';
+import { summaryUseOf } from '../../../src/gateway/prompts/when-to-use-summary.ts';
 import { Summariser } from '../../../src/models/summaries/summariser.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import { encodeMessage, say, send, startModel, type Seen } from '../../support/model/index.ts';

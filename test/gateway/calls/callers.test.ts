@@ -7,7 +7,7 @@ import { ApiError } from '../../../src/base/errors.ts';
 import { completed } from '../../../src/models/call-meter.ts';
 import type { ModelCall } from '../../../src/gateway/call.ts';
 import { Gateway } from '../../../src/gateway/gateway.ts';
-import { persist } from '../../../src/models/persist.ts';
+import { persist } from '../../../src/models/retry-paid-writes.ts';
 import { delta, endChat, type Seen } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
 import { PLAN, prepareCall } from '../../models/calls/setup.ts';

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
-import { OmissionMemory } from '../../../src/gateway/omit/memory.ts';
+import { OmissionMemory } from '../../../src/gateway/omit/remembered-refusals.ts';
 import { Attempts } from '../../../src/gateway/send/attempts.ts';
 import { chatCompletions } from '../../../src/gateway/protocols/chat-completions.ts';
-import { ModelSizes } from '../../../src/models/sizes.ts';
+import { ModelSizes } from '../../../src/models/model-sizes.ts';
 import { readRefusal } from '../../../src/models/refusal.ts';
 import { SUMMARY_PREFIX } from '../../../src/reads/index.ts';
 import { hmacsDuring } from '../../support/hmac-count.ts';

@@ -5,7 +5,7 @@ import { NO_BUDGET } from '../../../src/contexts/index.ts';
 import type { ModelCall } from '../../../src/gateway/call.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { settingsFor } from '../../../src/gateway/plan/settings.ts';
-import type { ModelSizes } from '../../../src/models/sizes.ts';
+import type { ModelSizes } from '../../../src/models/model-sizes.ts';
 import type { ContextInfo } from '../../../src/service/index.ts';
 
 const SIZES = {

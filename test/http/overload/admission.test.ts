@@ -1,7 +1,7 @@
 /** Which routes wait at the door, and the answer of a refused call. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { BURST_MS, Door, type Arrival } from '../../../src/http/door.ts';
+import { BURST_MS, Door, type Arrival } from '../../../src/http/admission-door.ts';
 import { appFor } from '../../support/http-double.ts';
 
 const payload = { message: { role: 'user', content: 'Hello' } };

@@ -1,7 +1,13 @@
 /** The door's order and refusals, on a node that serves 1,000 calls a second. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { BURST_MS, Door, LATE_MS, WEIGHT_PER_TURN, type Arrival } from '../../../src/http/door.ts';
+import {
+  BURST_MS,
+  Door,
+  LATE_MS,
+  WEIGHT_PER_TURN,
+  type Arrival,
+} from '../../../src/http/admission-door.ts';
 import { SimulatedLoop } from './simulated-loop.ts';
 
 function startNode() {

@@ -4,7 +4,7 @@ import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { createClient } from '../../../sdk/src/index.ts';
 import { JOBS, TimeSlices } from '../../../src/base/time-slices.ts';
-import { Door } from '../../../src/http/door.ts';
+import { Door } from '../../../src/http/admission-door.ts';
 import { Dice } from '../../providers/simulation/dice.ts';
 import { SimulatedLoop } from './simulated-loop.ts';
 

@@ -1,5 +1,5 @@
 /** The event loop of a node in simulated time. Work moves its clock by `spend`. */
-import type { Scheduler } from '../../../src/http/door.ts';
+import type { Scheduler } from '../../../src/http/admission-door.ts';
 
 export class SimulatedLoop implements Scheduler {
   #now = 0;

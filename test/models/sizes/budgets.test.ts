@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { budgetWithin, fitOf } from '../../../src/gateway/plan/budgets.ts';
 import { chatCompletions as protocol } from '../../../src/gateway/protocols/chat-completions.ts';
-import { ModelSizes } from '../../../src/models/sizes.ts';
+import { ModelSizes } from '../../../src/models/model-sizes.ts';
 import { madeRequest } from '../../gateway/turns/made-request.ts';
 
 const requestOf = (fields: object) => ({

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { messages } from '../../../src/gateway/protocols/messages.ts';
-import { ModelSizes } from '../../../src/models/sizes.ts';
+import { ModelSizes } from '../../../src/models/model-sizes.ts';
 
 test('a learnt size does not reach other hosts or the beta for long contexts', async () => {
   const call = async () => ({ data: [{ id: 'm', max_model_len: 9000 }] });

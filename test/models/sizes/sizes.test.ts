@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { ModelSizes } from '../../../src/models/sizes.ts';
+import { ModelSizes } from '../../../src/models/model-sizes.ts';
 import { UpstreamError } from '../../../src/models/upstream.ts';
 
 const M = { tenant: '', model: 'm' };

@@ -9,7 +9,7 @@ import { SUMMARY_APIS, type SummaryRequest } from '../../../src/models/summaries
 import { SummaryFaults } from '../../../src/models/summaries/summary-faults.ts';
 import { SummaryJob } from '../../../src/models/summaries/summary-job.ts';
 import { upstreamFor } from '../../../src/models/summaries/summary-router.ts';
-import { ModelSizes } from '../../../src/models/sizes.ts';
+import { ModelSizes } from '../../../src/models/model-sizes.ts';
 import { UpstreamError, type Upstream } from '../../../src/models/upstream.ts';
 import { reportReader } from '../../../src/prices/index.ts';
 import type { Piece } from '../../../src/reads/index.ts';

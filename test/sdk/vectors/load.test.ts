@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { Patience } from '../../../sdk/src/client/patience.ts';
+import { Patience } from '../../../sdk/src/client/give-up-silent-calls.ts';
 import { createClient, type Context, type FastpacaError } from '../../../sdk/src/index.ts';
 import vectors from './vectors.json' with { type: 'json' };
 

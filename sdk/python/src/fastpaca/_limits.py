@@ -1,6 +1,6 @@
 """Limits on the load that a client causes: places for requests in flight, and a retry budget.
 
-The rules are those of sdk/src/client/limits.ts and admission.ts. In addition, open requests have a ceiling, and a
+The rules are those of sdk/src/client/in-flight-and-retry-limits.ts and admission.ts. In addition, open requests have a ceiling, and a
 call that was never sent waits for as long as others succeed.
 """
 

@@ -1,6 +1,6 @@
 """Failure detector for short calls: tells a dead connection from slow nodes by the other calls.
 
-The rules are those of sdk/src/client/patience.ts. A blocking request cannot be interrupted, so it gets its limit
+The rules are those of sdk/src/client/give-up-silent-calls.ts. A blocking request cannot be interrupted, so it gets its limit
 before it is sent. All state is a hint, which threads share without a lock.
 """
 

@@ -7,13 +7,14 @@
 import { encodeUtf8, textOf } from '../../../base/codec.ts';
 import { mergePatch } from '../../../base/json.ts';
 import { holds } from '../../../base/seq-ranges.ts';
-import { authorRemoval, authorWrites, readAuthor, shareOf } from '../../records/people/authors.ts';
+import { authorRemoval, authorWrites, readAuthor } from '../../records/people/authors.ts';
+import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
 import { removalOf, type CommandOf } from '../../records/commands.ts';
 import { isVisible, ROOM_FORMAT } from '../../records/context-record.ts';
 import type { ContextHeader } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { erasedSeqs } from '../../records/erasures.ts';
-import { personHash } from '../../records/people/fences.ts';
+import { personHash } from '../../records/people/erasure-fences.ts';
 import { leavesTraces, leftoversWrites } from '../../records/people/leftovers.ts';
 import { answer, refuse, windowEvent, type Outcome, type Reply } from '../../records/outcome.ts';
 import type { Target } from '../../records/outcome.ts';

@@ -1,7 +1,8 @@
 /** Notes the people who had a share in a context before a command, and have none after it. */
 import { decodeConfig, isVisible, ROOM_FORMAT } from '../../records/context-record.ts';
 import type { Outcome } from '../../records/outcome.ts';
-import { personInKey, shareOf } from '../../records/people/authors.ts';
+import { personInKey } from '../../records/people/authors.ts';
+import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
 import { departuresWrite } from '../../records/people/departures.ts';
 import { namesIn, ownershipOf } from '../../records/people/ownership.ts';
 import type { Rows, Write } from '../../records/tables.ts';

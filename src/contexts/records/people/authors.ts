@@ -8,7 +8,6 @@ import { withTrailing, type ValueOf } from '../../../base/codec.ts';
 import { parseOr } from '../../../base/json.ts';
 import { union } from '../../../base/seq-ranges.ts';
 import { authorTerm, termAddition, termRemoval } from '../metadata-index.ts';
-import { namesIn, ownershipOf, type Labels } from './ownership.ts';
 import type { RowKey, Rows, Write } from '../tables.ts';
 
 /** Bounds of the ranges in `edited`. Beyond it, one range covers them all. */
@@ -38,21 +37,6 @@ export interface Author extends ValueOf<typeof AUTHOR> {}
 const AUTHOR_ROW = row(AUTHOR);
 
 type Source = Pick<Rows, 'get'>;
-
-/** How much of a context an erasure or an export of a person takes. */
-export type Share = 'whole' | 'part' | 'none';
-
-/** The one rule for listings, erasures and exports. `config`: null if the context is purged. */
-export function shareOf(
-  rows: Source,
-  { context, config }: { readonly context: string; readonly config: Labels | null },
-  person: string,
-): Share {
-  if (config === null) return 'none';
-  if (ownershipOf(config).owner === person) return 'whole';
-  const isNamed = namesIn(config.metadataText).user === person;
-  return isNamed || readAuthor(rows, context, person) !== null ? 'part' : 'none';
-}
 
 /** JSON leaves no control characters, which storage keys cannot hold. */
 function keyOf(person: string): string {

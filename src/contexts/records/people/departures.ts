@@ -6,7 +6,7 @@ import { list, record, row, UINT } from '../../../base/codec.ts';
 import { RESERVED_MS } from '../retention.ts';
 import type { Rows, Write } from '../tables.ts';
 import { tenantOf } from '../tenants.ts';
-import { personHash } from './fences.ts';
+import { personHash } from './erasure-fences.ts';
 
 /** The oldest first. */
 const DEPARTURES = row(list(record({ hash: UINT, atMs: UINT })));

@@ -11,7 +11,7 @@ import type { Target } from '../outcome.ts';
 import type { Rows, Write } from '../tables.ts';
 import { storedId, tenantOf } from '../tenants.ts';
 import { authorRowWrites, NO_TRACES, tracesOf, type Author } from './authors.ts';
-import { personHash } from './fences.ts';
+import { personHash } from './erasure-fences.ts';
 import { APP_FIELD, USER_FIELD } from './ownership.ts';
 
 const NOBODY: Author = { firstVersion: 0, lastVersion: 0, drafts: [], traces: NO_TRACES };

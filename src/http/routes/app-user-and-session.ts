@@ -6,7 +6,7 @@ import { invalid } from '../../base/validation.ts';
 import { TERM_LENGTH_MAX } from '../../contexts/index.ts';
 import type { App, Call, Turn } from '../../gateway/index.ts';
 import { grantedId } from '../hooks/callers.ts';
-import { headerOf, requesterOf } from '../hooks/own-user.ts';
+import { headerOf, requesterOf } from '../hooks/who-is-the-user.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 

@@ -21,7 +21,8 @@ import type { Outcome } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import { readAuthor } from '../records/people/authors.ts';
 import type { Rows } from '../records/tables.ts';
-import { isOfModel, isQuestion } from '../window/floor.ts';
+import { isOfModel } from '../window/floor.ts';
+import { isQuestion } from '../window/what-is-a-question.ts';
 import { draftWrite } from './drafts.ts';
 import type { Transaction } from './transaction.ts';
 

@@ -6,7 +6,7 @@ import { invalid } from '../../base/validation.ts';
 import type { Config } from '../../config/config.ts';
 import type { Call } from '../../gateway/index.ts';
 import { credentialOf } from '../hooks/callers.ts';
-import { headerOf } from '../hooks/own-user.ts';
+import { headerOf } from '../hooks/who-is-the-user.ts';
 
 /** The providers' own headers pass, unless they may hold a secret or choose the account that pays. */
 const OF_PROVIDER = /^(?:anthropic|openai)-/;

@@ -16,7 +16,7 @@ import {
   type Rows,
 } from '../src/contexts/records/index.ts';
 import type { GroupWriter, Written } from './positions/group-writer.ts';
-import type { MissingRows } from './repair/missing-rows.ts';
+import type { MissingRows } from './repair/count-before-trim.ts';
 
 /** Messages being trimmed by all commands of this node; more at once delay appends. */
 export const TRIM_ROWS_AT_ONCE = 1024;

@@ -1,0 +1,32 @@
+/** A context with `ttl_seconds` expires that long after its last write. `expire` then purges it. */
+import { writtenAt, type ContextConfig, type ContextHeader } from '../records/context-record.ts';
+import { isDrafting } from '../records/draft-rows.ts';
+import { answer, type Outcome } from '../records/outcome.ts';
+import type { Rows } from '../records/tables.ts';
+import { erase, type Proposal } from './purge.ts';
+
+/** An unfinished fork or restore expires this long after its last copied messages. */
+const COPYING_MS_MAX = 3_600_000;
+
+/** Time at which the context expires, in milliseconds since the epoch; infinite if it does not. */
+export function expiresAt(header: ContextHeader, config: ContextConfig | null): number {
+  const { status, updatedAt } = header;
+  if (status === 'copying') return updatedAt + COPYING_MS_MAX;
+  return status === 'purged' || config === null || config.ttlSeconds === 0
+    ? Number.POSITIVE_INFINITY
+    : writtenAt(header) + config.ttlSeconds * 1000;
+}
+
+export function expire(
+  rows: Rows,
+  context: string,
+  header: ContextHeader | undefined,
+  proposal: Proposal,
+): Outcome {
+  const { stampMs } = proposal;
+  const isDue = header !== undefined && stampMs >= expiresAt(header, rows.config(context) ?? null);
+  // An answer that is being written counts as a write.
+  return isDue && !isDrafting(rows, context, stampMs)
+    ? erase(rows, context, header, proposal, { ok: true, type: 'expire', purged: true })
+    : answer({ ok: true, type: 'expire', purged: false });
+}
