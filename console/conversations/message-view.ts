@@ -25,7 +25,7 @@ export interface MessageProps {
   readonly bill: string;
 }
 
-export function MessageView({ seq, entry, info, log, isSelected, bill }: MessageProps & { readonly entry: Entry }): Html {
+export function MessageView({ seq, entry, info, log, isSelected, isKept, bill }: MessageProps & { readonly entry: Entry; readonly isKept: boolean }): Html {
   const { id: context, calibration } = info;
   const [opened, open] = useState<'json' | 'former' | null>(null);
   const { message, blocks, isRemoved } = entry;
@@ -60,6 +60,7 @@ export function MessageView({ seq, entry, info, log, isSelected, bill }: Message
       <time datetime=${at} title=${day}>${isSameDay ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
       <span>${bill || tokensOf(message)}</span>
       ${isRemoved ? html`<span class="warn">${message.branch ? 'branch' : 'removed'}</span>` : null}
+      ${isKept ? html`<span class="good">still in the window</span>` : null}
       ${vote && html`<span class=${vote.level}>${vote.text}</span>`}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>${message.edited_at === undefined ? 'metadata changed' : 'edited'}</button>`}
       ${isAnswer ? promptView({ seq, info, log }, window) : null}

@@ -153,7 +153,7 @@ function Row({ cuts, marks, failures, isAll, ...props }: RowProps): Html {
     return html`
       ${marksBefore(context, seq, marks)}
       ${isHidden && !isGone(log.entry(seq - 1)) ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
-      ${isHidden || isElsewhere ? null : html`<${MessageView} ...${props} entry=${entry} />`}
+      ${isHidden || isElsewhere ? null : html`<${MessageView} ...${props} entry=${entry} isKept=${marks?.kept.has(seq) ?? false} />`}
       ${failures?.map(failureLine)}
       ${failures && isGone(entry) && speakerNamed(entry.message.role) === 'user' ? html`<p class="event">This question got no answer, and was taken back.</p>` : null}
       ${forkedFrom?.seq === seq ? html`<p class="event">Copied from <a href=${linkTo(['conversations', forkedFrom.id], { seq })}>${forkedFrom.id}</a> up to here</p>` : null}
@@ -188,11 +188,10 @@ function cutText({ rule, from_seq: from, to_seq: to, replacement_messages: summa
   const [was, is] = [before, after].map(({ tokens }) => numberOf(windowTokens(tokens, info)));
   const range = to === 0 ? 'Messages' : from === to ? `Message ${from}` : `Messages ${numberOf(from)} to ${numberOf(to)}`;
   if (rule === 'refill') return `${range} returned to the window: ${was} → ${is} tokens`;
-  // Pinned messages in the range stay.
-  const left = before.messages - after.messages;
-  const isPart = rule !== 'compact' && rule !== 'skip_parts' && left > 0 && left <= to - from;
-  const which = isPart ? `${numberOf(left)} of the messages up to #${to}` : range;
-  const what = rule === 'compact' && summaries > 0 ? 'were summarised' : rule === 'skip_parts' || (rule !== 'compact' && left === 0) ? 'were shortened' : 'left the window';
+  // No count: pinned messages in the range stay, and the sizes may include a summary that entered with the cut.
+  const which = to > 0 && rule !== 'compact' && rule !== 'skip_parts' ? `Messages up to #${to}` : range;
+  const isShortened = rule === 'skip_parts' || (rule !== 'compact' && to === 0 && after.messages >= before.messages);
+  const what = rule === 'compact' && summaries > 0 ? 'were summarised' : isShortened ? 'were shortened' : 'left the window';
   return `${which} ${what}: ${was} → ${is} tokens`;
 }
 

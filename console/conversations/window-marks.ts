@@ -13,8 +13,10 @@ import { blocksOf } from './message-parts.ts';
 import { content } from './message-view.ts';
 
 export interface WindowMarks {
-  /** The first message after all that the window lacks. It may also have pinned ones before. */
+  /** The first message after all that the window lacks. */
   readonly firstSeq: number;
+  /** Messages before `firstSeq` that the window has, such as the system prompt or a task. */
+  readonly kept: ReadonlySet<number>;
   /** Messages of the log that the window lacks. */
   readonly leftOut: number;
   /** The last answer was written from another request. */
@@ -43,6 +45,7 @@ export async function loadMarks(
   const [passages, question] = at === -1 ? [] : messages.slice(at);
   return {
     firstSeq: messages.find(({ seq = 0 }) => seq > lastLeftOut)?.seq ?? info.last_seq + 1,
+    kept: new Set(messages.flatMap(({ seq }) => seq ?? []).filter((seq) => seq < lastLeftOut)),
     leftOut: runs.reduce((sum, run) => sum + run.messages, 0),
     isOnlyStored: endsWithOwnRequest(window),
     summary: messages.filter((message) => message.seq === undefined && message !== passages),

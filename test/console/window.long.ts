@@ -4,7 +4,7 @@ import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { NewMessage } from '../../sdk/src/index.ts';
 import { longAnswer } from '../sdk/long-answer.ts';
-import { ConsoleBrowser, PHONE } from './setup.ts';
+import { ConsoleBrowser, KEY, PHONE } from './setup.ts';
 
 const SYSTEM = 'You are the assistant of a bicycle shop. Be brief, quote prices in pounds, and never promise a date that the calendar does not show.';
 /** Question, first words of the answer, tool, and the answer. */
@@ -88,6 +88,28 @@ describe('the pages of windows and calls', () => {
     await browser.inAllViews('window-summary', '#/conversations/summed/window', async (page) => {
       await page.getByText('The summary covers the messages up to #2.').waitFor();
       assert.match((await page.locator('.window').innerText()).replace(/\s+/g, ' '), /Be brief.*2 1 replaced by a summary.*Her number is B-204.*Noted.*Thanks/);
+    });
+  });
+
+  test('the cut at which the first summary enters has no wrong count, and kept messages are marked', async () => {
+    const chat = browser.client.context('kept', { token_budget: 1000, policy: { strategy: 'summary', config: { pin_first_messages: true } } });
+    await chat.append({ role: 'system', content: 'Be brief.' });
+    // The summary is written ahead, and enters with the cut.
+    for (let n = 0; (await chat.window()).messages.every(({ seq }) => seq !== undefined); n++) {
+      await chat.compactWith(() => 'Her number is B-204.');
+      await chat.append({ role: n % 2 ? 'assistant' : 'user', content: `Text ${n}.`, token_count: 40 });
+    }
+    const [prompt, question, first = 0] = (await chat.window()).messages.flatMap(({ seq }) => seq ?? []);
+    assert.deepEqual([prompt, question], [1, 2]);
+    await browser.inOneView('#/conversations/kept', KEY, async (page) => {
+      await page.getByRole('button', { name: 'Newest' }).click();
+      assert.match(await page.getByRole('link', { name: 'left the window:' }).innerText(), new RegExp(`^Messages up to #${first - 1} left`));
+    });
+    await browser.inAllViews('log-kept', '#/conversations/kept?seq=1', async (page) => {
+      await page.getByText('The model no longer sees').waitFor();
+      await page.getByRole('link', { name: 'Message 3', exact: true }).waitFor();
+      const marked = page.locator('.message', { hasText: 'still in the window' });
+      assert.deepEqual(await marked.getByRole('link', { name: /^Message / }).allInnerTexts(), ['#1', '#2']);
     });
   });
 
