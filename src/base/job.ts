@@ -120,7 +120,7 @@ export class Job<Name extends string = JobName> {
   /** Operators read `reason` through the API: see `reasonOf`. */
   failed(reason: string): void {
     this.#isFailing = true;
-    const text = reason.replaceAll(/\b[a-z][\w+.-]{0,20}:\/\/\S+/gi, '(a URL)');
+    const text = reason.replaceAll(/\b[a-z][\w+.-]{0,20}:\/\/\S*[^\s:,]/gi, '(a URL)');
     this.#error = { at: Date.now(), reason: text.slice(0, REASON_LENGTH_MAX) };
   }
 

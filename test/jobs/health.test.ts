@@ -76,6 +76,8 @@ test('errors hold no URL and no text of users', () => {
   const job = new Job('webhook', SILENT);
   job.failed('cannot reach https://a:secret@example.com/hook?key=secret today');
   assert.equal(job.report().error?.reason, 'cannot reach (a URL) today');
+  job.failed('https://ada:secret@models.example/v1: refused');
+  assert.equal(job.report().error?.reason, '(a URL): refused');
   const ofPostgres = (code: string) => Object.assign(new Error('the value "secret"'), { code });
   const texts = [
     reasonOf(new SyntaxError('"secret" is not valid JSON')),
