@@ -42,6 +42,8 @@ function open(t: TestContext, header: ContextHeader, obstacle = '') {
   const commands: Command[] = [];
   const index = Promise.withResolvers<void>();
   const rowsLeft = new Set(['message', 'cost']);
+  // Of two mocks of one method, the first would stay after the test.
+  t.mock.restoreAll();
   t.mock.method(
     PeerRequests.prototype,
     'send',

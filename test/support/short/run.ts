@@ -19,6 +19,8 @@ run({
   files,
   // One more than two cores, because some tests wait.
   concurrency: 3,
+  // Few tests run for long enough to repay V8's top compiler, and most of their objects die young.
+  execArgv: ['--max-opt=2', '--min-semi-space-size=32'],
   timeout: 600_000,
   ...(process.env['COVERAGE'] ? coverage : {}),
 })
