@@ -3,7 +3,7 @@
  * node has the same list. Pure functions.
  */
 import { jobOff, type JobReport } from '../base/job.ts';
-import type { TimelineEvent } from './timeline-text.ts';
+import type { TimelineEvent } from './timeline/timeline-text.ts';
 
 /** Command format from which all nodes apply a record. */
 export const BACKUP_RECORD_FORMAT = 5;

@@ -11,9 +11,8 @@ import { backupJob } from './backup-records.ts';
 import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
-import type { Recorder } from './timeline-recorder.ts';
-import { canSpare } from './when-a-node-may-leave.ts';
-import { hasDataReplica, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
+import type { Recorder } from './timeline/timeline-recorder.ts';
+import { canSpare, hasDataReplica, hostsData, type Topology, type TopologyCommand, type TopologyNode } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';
 
 /** An operator's call treats a node as down after this time without a sign of it. */

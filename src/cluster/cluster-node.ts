@@ -28,7 +28,7 @@ import { Health, type ReadinessStatus } from './health.ts';
 import { History } from './history.ts';
 import { Membership } from './membership.ts';
 import { PeerStatuses, type NodeStatus } from './peer-status.ts';
-import { Recorder } from './timeline-recorder.ts';
+import { Recorder } from './timeline/timeline-recorder.ts';
 import { TopologyMachine } from './topology-machine.ts';
 import { TopologyView } from './topology-view.ts';
 

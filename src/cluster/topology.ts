@@ -5,7 +5,6 @@
  */
 import type { ConfState, GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT, TOPOLOGY_GROUP } from '../base/constants.ts';
-import { canSpare, countVoters } from './when-a-node-may-leave.ts';
 import { compareNames, type FoundingRecord, type Member } from '../transport/index.ts';
 import { withBackup, type BackupRecord } from './backup-records.ts';
 import { FOUNDING_FORMATS, mayRaise, type Formats } from './formats.ts';
@@ -191,6 +190,11 @@ function relocate(topology: Topology, node: TopologyNode, { address, zone }: Mem
   return before === zone ? update(topology, { nodes }) : decide(topology, { nodes });
 }
 
+/** The voters that a group should have. */
+function countVoters(placement: Placement): number {
+  return placement.replicas.filter((replica) => replica.voter && replica.phase !== 'leaving').length;
+}
+
 /** True if the node should have a replica of a data group. */
 export function hostsData(topology: Topology, name: NodeId): boolean {
   return topology.groups.some(({ replicas }, group) => group !== TOPOLOGY_GROUP && replicas.some(({ node, phase }) => node === name && phase !== 'leaving'));
@@ -199,6 +203,14 @@ export function hostsData(topology: Topology, name: NodeId): boolean {
 /** True if the node has a replica of a data group, also one that is leaving and may still vote. */
 export function hasDataReplica(topology: Topology, name: NodeId): boolean {
   return topology.groups.some(({ replicas }, group) => group !== TOPOLOGY_GROUP && replicas.some(({ node }) => node === name));
+}
+
+/** True if without the node every data group can have as many voters as it has and should have. */
+export function canSpare(topology: Topology, name: NodeId): boolean {
+  const members = topology.nodes.filter((node) => node.state !== 'removed').length;
+  const others = topology.nodes.filter((node) => node.name !== name && node.state === 'active').length;
+  const voters = topology.groups.filter((_, group) => group !== TOPOLOGY_GROUP).map(countVoters);
+  return others >= Math.max(1, ...voters, members >= REPLICATION_FACTOR ? REPLICATION_FACTOR : 1);
 }
 
 /**

@@ -9,10 +9,10 @@ import {
   restartAdvice,
   type ReportedStatus,
 } from '../../src/cluster/restart-and-disk-advice.ts';
-import { Recorder } from '../../src/cluster/timeline-recorder.ts';
-import { loadTimeline, saveTimeline } from '../../src/cluster/timeline-file.ts';
-import { eventsOf, withPeers } from '../../src/cluster/timeline-text.ts';
-import { Timeline, type Entry } from '../../src/cluster/timeline.ts';
+import { Recorder } from '../../src/cluster/timeline/timeline-recorder.ts';
+import { loadTimeline, saveTimeline } from '../../src/cluster/timeline/timeline-file.ts';
+import { eventsOf, withPeers } from '../../src/cluster/timeline/timeline-text.ts';
+import { Timeline, type Entry } from '../../src/cluster/timeline/timeline.ts';
 import { newDirectory } from '../storage/stores.ts';
 
 const NODES = ['a', 'b', 'c'];

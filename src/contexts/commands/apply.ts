@@ -41,7 +41,7 @@ import { summarise, withSummaryState } from './summarise.ts';
 import { headerWrite, listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 import { plainId } from '../records/tenants.ts';
-import { applyToTombstoned, tombstone, undelete } from './tombstone.ts';
+import { refusalOfTombstoned, tombstone, undelete } from './tombstone.ts';
 import { reportUsage } from './usage-reports.ts';
 import { mayWithdraw, withWithdrawals } from './withdrawn-questions.ts';
 import { withWrites } from '../window/window-items.ts';
@@ -220,7 +220,8 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (command.type === 'tombstone') return tombstone(target);
   if (command.type === 'undelete') return undelete(target);
   if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, commandFormat >= ROOM_FORMAT ? { ...command, ...callerIn(target, command.origin) } : command);
-  if (header.status !== 'active') return applyToTombstoned(target, command);
+  const refusal = refusalOfTombstoned(target, command);
+  if (refusal !== null) return refusal;
   switch (command.type) {
     case 'put':
       return changeSettings(target, command, commandFormat);

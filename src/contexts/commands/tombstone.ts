@@ -5,7 +5,6 @@ import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCut, type CutRecord } from '../records/window-history.ts';
-import { addToDraft } from './drafts.ts';
 import type { StepCommand } from './transaction.ts';
 
 export function tombstone({ context, header, stampMs }: Target): Outcome {
@@ -19,11 +18,12 @@ export function tombstone({ context, header, stampMs }: Target): Outcome {
   };
 }
 
-/** Refuses a write. A call aside stores no message, so it may still be renewed. */
-export function applyToTombstoned(target: Target, command: StepCommand): Outcome {
-  const { rows, context } = target;
+/** Null if the command may go on. A call aside stores no message, so it may still be renewed. */
+export function refusalOfTombstoned(target: Target, command: StepCommand): Outcome | null {
+  const { rows, context, header } = target;
+  if (header.status === 'active') return null;
   const isAside = command.type === 'draft_add' && listAside(rows, context).includes(command.draft);
-  return isAside ? addToDraft(target, command) : refuse('context_tombstoned');
+  return isAside ? null : refuse('context_tombstoned');
 }
 
 /**

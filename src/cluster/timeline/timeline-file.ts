@@ -4,7 +4,7 @@
  */
 import { readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { DISK_SAMPLES_MAX, type DiskSample } from './restart-and-disk-advice.ts';
+import { DISK_SAMPLES_MAX, type DiskSample } from '../restart-and-disk-advice.ts';
 import { ENTRIES_MAX, ENTRY_KINDS, type Entry } from './timeline.ts';
 
 const NAME = 'events.json';

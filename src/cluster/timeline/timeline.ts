@@ -2,7 +2,7 @@
  * Timeline of the cluster as this node sees it: outages, absent nodes, elections and moves.
  * It compares each description of the cluster with the one before, and has no clock and no IO.
  */
-import type { GroupId, NodeId } from '../../raft/types.ts';
+import type { GroupId, NodeId } from '../../../raft/types.ts';
 
 export const ENTRIES_MAX = 500;
 /** Changes of groups with shorter pauses between them are one entry. */

@@ -2,12 +2,12 @@
  * Records the timeline and the free disk space of this node, and answers GET /v1/cluster/events.
  * Nothing in the node depends on it: a failed write is logged, and tried again later.
  */
-import type { RaftHost } from '../../raft/host.ts';
-import type { NodeId } from '../../raft/types.ts';
-import { within } from '../base/pause.ts';
-import type { Config } from '../config/config.ts';
-import type { Logger } from '../telemetry/log.ts';
-import type { PeerNetwork } from '../transport/index.ts';
+import type { RaftHost } from '../../../raft/host.ts';
+import type { NodeId } from '../../../raft/types.ts';
+import { within } from '../../base/pause.ts';
+import type { Config } from '../../config/config.ts';
+import type { Logger } from '../../telemetry/log.ts';
+import type { PeerNetwork } from '../../transport/index.ts';
 import {
   daysUntilFull,
   DISK_SAMPLE_MS,
@@ -16,14 +16,14 @@ import {
   neededVoters,
   restartAdvice,
   type DiskSample,
-} from './restart-and-disk-advice.ts';
-import { backupEvents } from './backup-records.ts';
-import type { NodeStatus, PeerStatuses } from './peer-status.ts';
+} from '../restart-and-disk-advice.ts';
+import { backupEvents } from '../backup-records.ts';
+import type { NodeStatus, PeerStatuses } from '../peer-status.ts';
 import { loadTimeline, saveTimeline, validEntries } from './timeline-file.ts';
 import { eventsOf, withPeers } from './timeline-text.ts';
 import { Timeline, type Entry, type Observation } from './timeline.ts';
-import { canSpare } from './when-a-node-may-leave.ts';
-import type { TopologyView } from './topology-view.ts';
+import { canSpare } from '../topology.ts';
+import type { TopologyView } from '../topology-view.ts';
 
 /** A starting node knows no peers and leaders yet. It records once it is ready, or after this. */
 const START_MS = 10_000;

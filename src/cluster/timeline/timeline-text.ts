@@ -2,7 +2,7 @@
  * Turns timelines into the events of GET /v1/cluster/events: fills the times in which this node
  * did not run from its peers, folds elections into their causes, and words each event.
  */
-import type { NodeId } from '../../raft/types.ts';
+import type { NodeId } from '../../../raft/types.ts';
 import { TOGETHER_MS, type Entry, type EntryKind } from './timeline.ts';
 
 /** A stopping node hands over its leaderships before its links close. */
