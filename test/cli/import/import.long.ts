@@ -212,7 +212,7 @@ test('the options for reading reach the readers, and a time without a zone is UT
   assert.match(await output('import', '--dry-run', '--no-branches', pair), /import 1 conversation/);
 });
 
-test('saved files give the windows of imports/windows.json', async () => {
+test('saved files give the windows of samples/windows.json', async () => {
   await output('import', ...SAVED);
   const windows: Record<string, ChatMessage[]> = JSON.parse(
     readFileSync(join(FOLDER, 'windows.json'), 'utf8'),
