@@ -177,7 +177,9 @@ test('the previous release refuses such a backup, and such a data directory', as
 
 test('a salvage keeps authors, and a repair repeats an erasure in a room that is lost', async () => {
   await inLostRoom((table, own) => `DELETE FROM ${table} ${own}`);
-  await inLostRoom((table) => `INSERT INTO ${table} TABLE former.${table}`);
+  // A rollback fires no trigger. One would have the backfill write the context before the repair.
+  const noTriggers = 'SET LOCAL session_replication_role = replica';
+  await inLostRoom((table) => `${noTriggers}; INSERT INTO ${table} TABLE former.${table}`);
   await postgres.query(`DELETE FROM fastpaca_images WHERE context_id IN ('salvaged', 'lost')`);
   assert.deepEqual((await tablesWith(CYD)).toSorted(), ['contexts', 'messages']);
 
