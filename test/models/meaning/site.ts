@@ -54,8 +54,11 @@ export async function startSite(
   }
 
   async function archived(id: string): Promise<void> {
-    const { version } = await send(`/contexts/${id}`);
+    const { version, message_count: count } = await send(`/contexts/${id}`);
     await untilRows('SELECT FROM contexts WHERE id = $1 AND version >= $2', [id, version]);
+    // A flush marks removed messages only after it has committed the version.
+    const current = 'FROM messages WHERE context_id = $1 AND replaced_at_version IS NULL';
+    await untilRows(`SELECT ${current} HAVING count(*) <= $2`, [id, count]);
   }
 
   async function embedded(id: string): Promise<void> {
