@@ -11,8 +11,7 @@ import { hasValue } from '../../messages/chat-messages.ts';
 import { leastTokensIn } from '../../models/index.ts';
 import type { Answer, Protocol } from './protocol.ts';
 
-/** A quotation mark within a string has a backslash, so only a member matches. */
-const UNCOUNTED = /"(?:file_url|file_id|file_data|video_url|video_id|audio_url|input_audio)":/;
+const UNCOUNTED = fileMember('file_url|file_id|file_data|video_url|video_id|audio_url|input_audio');
 const OVERFLOW = /^(?:model_context_window_exceeded|context_length_exceeded|model_length)$/;
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 
@@ -118,4 +117,13 @@ function textsOf({ content, output }: JsonObject): string[] {
     .flatMap((part) => (isObject(part) && part['type'] === 'tool_result' ? part['content'] : part))
     .map((part) => (isObject(part) ? part['text'] : part))
     .filter((text) => typeof text === 'string');
+}
+
+/**
+ * Matches a member with one of these names, unless it is null or the schema of a tool's parameter.
+ * A quotation mark within a string has a backslash, so no text matches.
+ */
+export function fileMember(names: string): RegExp {
+  const schema = String.raw`\{\s*"(?:type|description|title|default|anyOf|oneOf|\$ref)"`;
+  return new RegExp(String.raw`"(?:${names})":(?!\s*(?:null|${schema}))`);
 }

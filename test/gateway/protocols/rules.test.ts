@@ -88,6 +88,11 @@ table(
       { [name]: 1 },
       [true, false],
     ]),
+    [{ audio_url: { url: 'https://example.com/a.wav' } }, [true, false]],
+    // Codex has a tool with such parameters.
+    [{ properties: { audio_url: { type: 'string' } } }, [false, false]],
+    [{ properties: { file_id: { description: 'A file', type: 'string' } } }, [false, false]],
+    [{ file_id: null }, [false, false]],
     [{ file_id: 1 }, [true, true]],
     [{ type: 'document' }, [false, true]],
     [{ type: 'container_upload' }, [false, true]],
