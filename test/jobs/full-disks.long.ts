@@ -1,16 +1,29 @@
 /** The archive frees real volumes that another program has filled. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { SmallDisk } from '../support/machine/small-disk.ts';
-import { call, until } from '../support/processes.ts';
+import { call, until, type NodeProcess } from '../support/processes.ts';
 import { MIB, startSite } from './small-volumes.ts';
 
-/** Takes the space in one step. A slow fill would also take what the node frees meanwhile. */
+/** Takes the space in one step, and never that of the ballast which a halting node releases. */
 async function leaveFree(disk: SmallDisk, bytes: number): Promise<void> {
   const length = Math.floor((await disk.freeBytes()) - bytes);
-  execFileSync('fallocate', ['--length', `${length}`, join(disk.dir, `filler-${bytes}`)]);
+  if (length <= 0 || !existsSync(join(disk.dir, 'ballast'))) return;
+  execFileSync('fallocate', ['--length', `${length}`, join(disk.dir, `filler-${randomUUID()}`)]);
+}
+
+/** A compaction that ends before the node has measured its disk frees space, so this fills again. */
+function fillUntilHalted(node: NodeProcess, disk: SmallDisk): Promise<void> {
+  const hasHalted = async (): Promise<boolean> => {
+    await leaveFree(disk, 7 * MIB);
+    return (await node.log()).includes('"disk_full"');
+  };
+  const state = async () => `${await disk.freeBytes()} bytes are free\n${await node.logTail()}`;
+  return until(`${node.name} to halt`, hasHalted, undefined, state);
 }
 
 test('full disks free themselves', async (t) => {
@@ -42,10 +55,7 @@ test('full disks free themselves', async (t) => {
 
   await t.test('nodes at the hard limit return with Postgres', async () => {
     await postgres.stop('fast');
-    await Promise.all(disks.map((disk) => leaveFree(disk, 7 * MIB)));
-    for (const node of cluster.nodes) {
-      await until(`${node.name} to halt`, async () => (await node.log()).includes('"disk_full"'));
-    }
+    await Promise.all(disks.map((disk, i) => fillUntilHalted(cluster.node(i), disk)));
     await postgres.run();
     // The others may get enough room from the garbage that they still have.
     await until('the third node to resume', async () =>
