@@ -35,6 +35,8 @@ const MEDIA = new Map<unknown, Medium>([
 const HOLDERS = ['content', 'output', 'reasoning_content'];
 /** Members of a file's block that have its address, its id or its data, or an object with them. */
 const SOURCES = /^(?:source|file|input_audio|(?:\w+_)?(?:url|data)|file_id|video_id)$/;
+/** Members that show a file of unknown size in a block of any type, such as an image by its id. */
+const UNCOUNTED = /^(?:file_(?:url|id|data)|video_(?:url|id)|audio_url|input_audio)$/;
 
 export interface Content {
   readonly kind: Medium | 'text' | 'reasoning' | 'brokenCall';
@@ -55,6 +57,11 @@ export function contentsOf(list: MessageList): Content[] {
     });
   }
   return contents;
+}
+
+/** Whether the messages have a file whose tokens the store cannot tell. */
+export function hasUncounted(list: MessageList): boolean {
+  return list.some(({ value }) => holdsUncounted(value));
 }
 
 /** Messages without such a content keep their spelling. */
@@ -101,6 +108,16 @@ export function isDeclined(
   const reason = stopReasonOf(response);
   const isClaude = /claude/i.test(`${model} ${response['model']}`);
   return reason === 'refusal' || (reason === 'content_filter' && (isClaude || !hasOutput));
+}
+
+/** Looks only where blocks stand. A tool's schema, its arguments and a citation can have the same members. */
+function holdsUncounted(held: unknown): boolean {
+  if (Array.isArray(held)) return held.some(holdsUncounted);
+  if (!isObject(held)) return false;
+  const medium = MEDIA.get(held['type']);
+  if (medium !== undefined && medium !== 'image') return true;
+  if (Object.entries(held).some(([name, value]) => value && UNCOUNTED.test(name))) return true;
+  return [...HOLDERS, 'source'].some((name) => holdsUncounted(held[name]));
 }
 
 function isAnswer({ value: { role, type } }: WireMessage): boolean {

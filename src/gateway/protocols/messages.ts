@@ -12,13 +12,11 @@ import {
   withFreshThinking,
 } from './messages-cuts.ts';
 import { eventOf, eventsOf, MessageAccumulator } from './messages-stream-accumulator.ts';
-import { fileMember, openai } from './openai.ts';
+import { openai } from './openai.ts';
 import type { Protocol, Window } from './protocol.ts';
 import { windowMessages } from './window-messages.ts';
 
 const FORMAT = 'anthropic';
-/** A quotation mark within a string has a backslash, so only members match. */
-const UNCOUNTED = [/"type":\s*"(?:document|container_upload)"/, fileMember('file_id')];
 /** Claude Code's first block of `system`. It is for the provider's billing, and no model reads it. */
 const ATTRIBUTION = 'x-anthropic-billing-header:';
 /** Reasons for which an answer without content is none. `max_tokens: 0` only fills the cache. */
@@ -52,10 +50,6 @@ export const messages: Protocol = {
   },
   roomOf: ({ max_tokens, tools }) => openai.roomOf({ max_tokens, tools }),
 
-  hasUncounted(window) {
-    const json = window.toString('latin1');
-    return UNCOUNTED.some((pattern) => pattern.test(json));
-  },
   leastTokensOf(list, request) {
     const isCompacted = list.some(({ value }) => blocksOf(value['content']).some(isCompaction));
     return isCompacted ? 0 : openai.leastTokensOf(list, request);

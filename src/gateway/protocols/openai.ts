@@ -11,7 +11,6 @@ import { hasValue } from '../../messages/chat-messages.ts';
 import { leastTokensIn } from '../../models/index.ts';
 import type { Answer, Protocol } from './protocol.ts';
 
-const UNCOUNTED = fileMember('file_url|file_id|file_data|video_url|video_id|audio_url|input_audio');
 const OVERFLOW = /^(?:model_context_window_exceeded|context_length_exceeded|model_length)$/;
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 
@@ -51,7 +50,6 @@ export const openai = {
     const choices = [provider, models, headers['anthropic-beta']?.match(/context-\d+[km]/)?.[0]];
     return choices.some(Boolean) ? JSON.stringify(choices) : '';
   },
-  hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
   isEditedByProvider({ context_management: given }) {
     // Anthropic's form also comes in Chat Completions, for LiteLLM.
     const edits = [isObject(given) ? given['edits'] : given].flat().filter(isObject);
@@ -117,13 +115,4 @@ function textsOf({ content, output }: JsonObject): string[] {
     .flatMap((part) => (isObject(part) && part['type'] === 'tool_result' ? part['content'] : part))
     .map((part) => (isObject(part) ? part['text'] : part))
     .filter((text) => typeof text === 'string');
-}
-
-/**
- * Matches a member with one of these names, unless it is null or the schema of a tool's parameter.
- * A quotation mark within a string has a backslash, so no text matches.
- */
-export function fileMember(names: string): RegExp {
-  const schema = String.raw`\{\s*"(?:type|description|title|default|anyOf|oneOf|\$ref)"`;
-  return new RegExp(String.raw`"(?:${names})":(?!\s*(?:null|${schema}))`);
 }

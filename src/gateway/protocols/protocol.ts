@@ -91,9 +91,7 @@ export interface Protocol extends Vendor {
   /** Whether the request asks the provider to shorten its history. */
   isEditedByProvider(request: JsonObject): boolean;
 
-  /** Whether the JSON of a window has files whose tokens the store cannot tell. */
-  hasUncounted(window: Buffer): boolean;
-  /** The fewest tokens that any model counts when it reads them and the system prompt. */
+  /** The fewest tokens that any model counts when it reads the messages and the system prompt. */
   leastTokensOf(messages: MessageList, request?: JsonObject): number;
 
   /** Members that the upstream gets otherwise in a conversation; undefined removes one. */

@@ -3,6 +3,7 @@ import { nullOn } from '../../base/errors.ts';
 import { reasonOf } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { pause, within } from '../../base/pause.ts';
+import { splitMessages } from '../../ingest/index.ts';
 import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
 import type { Refusal, SizeKey, TooLong } from '../../models/index.ts';
 import { budgetWithin, sizeKeyOf } from '../plan/budgets.ts';
@@ -15,6 +16,7 @@ import { pauseKey } from '../prompts/paused-turns.ts';
 import type { Prompt } from '../prompts/prompt.ts';
 import { WindowPrompt } from '../prompts/window-prompt.ts';
 import { settingsFor } from '../plan/settings.ts';
+import { hasUncounted } from '../protocols/contents.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 
 /** Shortenings of one turn: enough to come from the largest guess down to the smallest model. */
@@ -145,7 +147,7 @@ export class Attempts {
   }
 
   async #shorten(given: TooLong): Promise<boolean> {
-    const { protocol, body } = this.#call;
+    const { body } = this.#call;
     if (!body.isWhole) return false;
     const refusal = withoutQuotes(given, body.sentJson, JSON.stringify(body.fields));
     const { isOfModel, limit } = refusal;
@@ -154,7 +156,7 @@ export class Attempts {
       this.#parts.upstream.sizes.stated(this.#model, limit);
       this.#isFitDue = true;
     }
-    const revealsSize = isOfModel && limit === null && !protocol.hasUncounted(body.sentJson);
+    const revealsSize = isOfModel && limit === null && !hasUncounted(splitMessages(body.sentJson));
     this.#refusedTokens = revealsSize ? this.prompt.tokens : null;
     const share = Math.min(this.#shareThatFits(refusal), SHARES_MAX[this.#shortenings] ?? SHRINK);
     return ++this.#shortenings <= SHORTER_MAX && share > 0 && this.prompt.shorten(share);

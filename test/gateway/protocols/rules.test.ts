@@ -5,6 +5,7 @@ import type { JsonObject } from '../../../src/base/json.ts';
 import { CHAT_FIELDS } from '../../../src/messages/part-types.ts';
 import { newResponseId } from '../../../src/base/response-ids.ts';
 import { chatCompletions as chat } from '../../../src/gateway/protocols/chat-completions.ts';
+import { hasUncounted } from '../../../src/gateway/protocols/contents.ts';
 import { messages } from '../../../src/gateway/protocols/messages.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import type { Window } from '../../../src/gateway/protocols/protocol.ts';
@@ -17,7 +18,6 @@ function table(name: string, read: (given: JsonObject) => unknown, rows: [JsonOb
   });
 }
 
-const bytes = (value: unknown) => Buffer.from(JSON.stringify(value));
 const text = (words: string) => ({ type: 'text', text: words });
 const ERROR = { message: 'No' };
 const USER = { role: 'user', content: 'Q' };
@@ -81,23 +81,34 @@ table(
   ],
 );
 table(
-  'files of unknown size are found by their members',
-  (given) => [chat, messages].map((api) => api.hasUncounted(bytes(given))),
+  'a file of unknown size is found in a message, and in the result of a tool',
+  (given) =>
+    [{ content: [given] }, { output: [given] }].map((item) => hasUncounted(listOf([item]))),
   [
-    ...['file_url', 'file_data', 'video_url', 'input_audio'].map((name): [JsonObject, unknown] => [
-      { [name]: 1 },
-      [true, false],
-    ]),
-    [{ audio_url: { url: 'https://example.com/a.wav' } }, [true, false]],
-    // Codex has a tool with such parameters.
-    [{ properties: { audio_url: { type: 'string' } } }, [false, false]],
-    [{ properties: { file_id: { description: 'A file', type: 'string' } } }, [false, false]],
-    [{ file_id: null }, [false, false]],
-    [{ file_id: 1 }, [true, true]],
-    [{ type: 'document' }, [false, true]],
-    [{ type: 'container_upload' }, [false, true]],
-    [{ text: '"file_id": "type":"document"' }, [false, false]],
-  ],
+    { type: 'file', file: { file_id: 'f' } },
+    { type: 'input_file', file_url: 'https://example.com/a.pdf' },
+    { type: 'input_audio', input_audio: { data: 'AAAA' } },
+    { type: 'video_url', video_url: { url: 'https://example.com/a.mp4' } },
+    // vLLM needs no type.
+    { audio_url: 'https://example.com/a.wav' },
+    { type: 'container_upload', file_id: 'f' },
+    { type: 'input_image', file_id: 'f' },
+    { type: 'image', source: { type: 'file', file_id: 'f' } },
+    { type: 'tool_result', content: [{ type: 'document' }] },
+    { type: 'web_fetch_tool_result', content: { content: { type: 'document' } } },
+  ].map((block) => [block, [true, true]]),
+);
+table(
+  'a schema, an argument, a citation or a text is no such file',
+  (given) => hasUncounted(listOf([given])),
+  [
+    { type: 'additional_tools', tools: [{ properties: { audio_url: { type: 'string' } } }] },
+    { type: 'tool_search_output', tools: [{ properties: { file_id: { format: 'uri' } } }] },
+    { content: [{ type: 'tool_use', input: { file_id: 'f', type: 'document' } }] },
+    { content: [{ ...text('A'), annotations: [{ type: 'file_citation', file_id: 'f' }] }] },
+    { content: [{ type: 'input_image', image_url: 'data:image/png;base64,', file_id: null }] },
+    { content: [text('"file_id": "type":"document"')] },
+  ].map((message) => [message, false]),
 );
 test('the fewest tokens of a window leave out what a model may not read', () => {
   const window = [
