@@ -202,10 +202,14 @@ test('a trial reads every message back, whatever the settings name, and leaves n
   for (const path of [cwd, TMPDIR]) await mkdir(path);
   const unused = await newDatabase('unused');
   await writeFile(join(cwd, '.env'), `FASTPACA_ARCHIVER_ENABLED=true\nDATABASE_URL=${unused}\n`);
-  const env = { ...source.env, DATABASE_URL: unused, TMPDIR };
+  // Node would put its cache of compiled code into TMPDIR.
+  const env = { ...source.env, DATABASE_URL: unused, TMPDIR, NODE_DISABLE_COMPILE_CACHE: '1' };
   const { code, out, err } = await fastpaca(['restore', folder, '--trial'], env, cwd);
   assert.deepEqual([code, err], [0, '']);
-  assert.match(out, /every message was read back.*contexts +17, .*archived +2\d{3} /s);
+  const counts = /every message was read back.*contexts +17, with (\d+) .*archived +(\d+) /s;
+  const [, appended, archived] = counts.exec(out) ?? assert.fail(out);
+  // The context `long` has 2,400 trimmed messages. The writers add as many as their pace allows.
+  assert.ok(Number(archived) > 2400 && Number(archived) < Number(appended), out);
   assert.deepEqual([await readdir(cwd), await readdir(TMPDIR)], [['.env'], []]);
   assert.deepEqual(
     await queryOnce(unused, `SELECT FROM pg_tables WHERE schemaname = 'public'`),
