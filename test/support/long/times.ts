@@ -34,12 +34,15 @@ function readTimes(): Map<string, Times> {
   );
 }
 
+/** Never 0: a shard that has only such a step would look empty to the split. */
+const wholeSeconds = (seconds: number): number => Math.max(1, Math.ceil(seconds));
+
 export function recordTimes(step: string, measured: Times): void {
   const existing = stepsOf('all');
   const rows = [...readTimes().set(step, measured)]
     .filter(([name]) => existing.includes(name))
     .map(([name, times]) =>
-      [name, Math.ceil(times.seconds), Math.ceil(times.cpuSeconds)].join('\t'),
+      [name, wholeSeconds(times.seconds), wholeSeconds(times.cpuSeconds)].join('\t'),
     );
   writeFileSync(TIMES_FILE, ['step\tseconds\tcpu_seconds', ...rows.toSorted(), ''].join('\n'));
 }
