@@ -9,6 +9,12 @@ import type { SmallDisk } from '../support/machine/small-disk.ts';
 import { call, until, type NodeProcess } from '../support/processes.ts';
 import { MIB, startSite } from './small-volumes.ts';
 
+/**
+ * LevelDB may begin a compaction of 25 MiB before a node has measured its disk. With less room
+ * below the hard limit, that compaction would end the process.
+ */
+const HARD_MIB = 28;
+
 /** Takes the space in one step, and never that of the ballast which a halting node releases. */
 async function leaveFree(disk: SmallDisk, bytes: number): Promise<void> {
   const length = Math.floor((await disk.freeBytes()) - bytes);
@@ -19,7 +25,7 @@ async function leaveFree(disk: SmallDisk, bytes: number): Promise<void> {
 /** A compaction that ends before the node has measured its disk frees space, so this fills again. */
 function fillUntilHalted(node: NodeProcess, disk: SmallDisk): Promise<void> {
   const hasHalted = async (): Promise<boolean> => {
-    await leaveFree(disk, 7 * MIB);
+    await leaveFree(disk, (HARD_MIB - 1) * MIB);
     return (await node.log()).includes('"disk_full"');
   };
   const state = async () => `${await disk.freeBytes()} bytes are free\n${await node.logTail()}`;
@@ -27,14 +33,15 @@ function fillUntilHalted(node: NodeProcess, disk: SmallDisk): Promise<void> {
 }
 
 test('full disks free themselves', async (t) => {
-  const site = await startSite(t, { volumeMib: 256, softMib: 36, hardMib: 8, ballastMib: 24 });
+  const sizes = { volumeMib: 320, softMib: 56, hardMib: HARD_MIB, ballastMib: 24 };
+  const site = await startSite(t, sizes);
   const { cluster, postgres, disks, volumeBytes } = site;
   await site.write(100);
   await site.untilQuiet();
 
   await t.test('nothing cools within an hour of a write', async () => {
     await site.passMinutes(50);
-    await leaveFree(disks[2] as SmallDisk, volumeBytes / 4 - 4 * MIB);
+    await leaveFree(disks[2] as SmallDisk, volumeBytes / 4 - 8 * MIB);
     await site.untilQuiet();
     assert.deepEqual(await site.cold(), []);
   });
@@ -62,7 +69,7 @@ test('full disks free themselves', async (t) => {
       (await cluster.node(2).log()).includes('the archive can take conversations'),
     );
     await cluster.ready();
-    await site.untilFree(42 * MIB);
+    await site.untilFree(62 * MIB);
     await site.untilQuiet();
     await cluster.ready();
     await until('writes to be taken', async () => {
