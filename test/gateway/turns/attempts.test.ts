@@ -194,6 +194,19 @@ test('a refusal without a size teaches the tokens that were then taken, with the
   }
 });
 
+test('a refusal teaches no size if a file of unknown size was sent', async () => {
+  for (const [block, size] of [
+    [{ type: 'text', text: 'A' }, 3000],
+    [{ type: 'file', file: { file_id: 'f' } }, 5000],
+  ] as const) {
+    const messages = [{ role: 'user', content: [block] }, ...HISTORY.slice(1)];
+    const { refuse, sizes, attempts } = await start({ own: {}, request: { messages } });
+    assert.equal(await refuse(TOO_LONG), true);
+    attempts.learn(3000);
+    assert.equal((await sizes.of(M)).tokens, size);
+  }
+});
+
 test('a receipt keeps the refused size only while that cuts its requests', async () => {
   for (const [budget, before, after] of [
     [1100, 900, 900],
