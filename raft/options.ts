@@ -24,12 +24,11 @@ export interface HostOptions extends Omit<RaftOptions, 'id' | 'log'>, PeerLimits
   readonly readRetryTicks: number;
   /** After a link dropped, candidates for the groups led from there start within this time, apart from each other. */
   readonly linkDownSpreadTicks: number;
-  /** A write that takes longer means a hanging disk: the node hands over its leaderships. */
-  readonly writeStallTicks: number;
 }
 
 export const HOST_DEFAULTS: Omit<HostOptions, 'node' | 'random'> = Object.freeze({
   electionTicks: 12,
+  silenceTicks: 32,
   heartbeatTicks: 2,
   messageBytesMax: 256 * 1024,
   inflightMessagesMax: 256,
@@ -47,24 +46,24 @@ export const HOST_DEFAULTS: Omit<HostOptions, 'node' | 'random'> = Object.freeze
   compactTicks: 20,
   readRetryTicks: 4,
   linkDownSpreadTicks: 6,
-  writeStallTicks: 20,
 });
 
 const RAFT_LIMITS = ['heartbeatTicks', 'messageBytesMax', 'inflightMessagesMax', 'inflightBytesMax', 'uncommittedBytesMax', 'committedBytesMax'] as const;
 const HOST_LIMITS = [
   'waitingMax', 'applyEntriesMax', 'applyBytesMax', 'nodeInflightBytesMax', 'frameBytesMax', 'logKeepBytesMax', 'logKeepBytesNodeMax',
-  'compactEntriesMin', 'compactTicks', 'readRetryTicks', 'linkDownSpreadTicks', 'writeStallTicks',
+  'compactEntriesMin', 'compactTicks', 'readRetryTicks', 'linkDownSpreadTicks',
 ] as const;
 
 /** Throws RangeError for an invalid option. */
 export function checkRaftOptions(options: Omit<RaftOptions, 'log' | 'id'> & { readonly id?: number }): void {
-  const { id = 1, electionTicks, heartbeatTicks } = options;
+  const { id = 1, electionTicks, heartbeatTicks, silenceTicks = electionTicks } = options;
   if (!Number.isSafeInteger(id) || id < 1) throw new RangeError(`id is ${id}: a replica id is a positive integer`);
   checkPositive(options, RAFT_LIMITS);
   // A single lost heartbeat must not cause an election.
   if (!Number.isSafeInteger(electionTicks) || electionTicks < 2 * heartbeatTicks) {
     throw new RangeError(`electionTicks is ${electionTicks}: it must be an integer of at least ${2 * heartbeatTicks}, twice heartbeatTicks`);
   }
+  if (!Number.isSafeInteger(silenceTicks) || silenceTicks < 1) throw new RangeError(`silenceTicks is ${silenceTicks}: it must be a positive integer`);
 }
 
 export function checkHostOptions(options: HostOptions): void {

@@ -8,6 +8,8 @@ import { FrameWriter, ListStream } from './wire.ts';
 /** Counters of a host. They only grow. */
 export interface HostStats {
   elections: number;
+  /** The elections that a leadership transfer began. */
+  transfers: number;
   termChanges: number;
   proposals: number;
   readRounds: number;

@@ -17,6 +17,14 @@ import type { ConfChange, ConfState, Entry, HardState, Message, PersistToken, Pr
 const READS_MAX = 4096;
 /** Election timeouts until a snapshot is offered again to a replica that has not fetched it. */
 const SNAPSHOT_RETRY_TIMEOUTS = 2;
+/**
+ * An election takes two syncs in a row, the candidate's and a voter's, which on slow disks outlast the usual timeout. So each
+ * tick that a replica without a leader waits for its own disk extends its timeout by this much: the tick itself, and two for
+ * a voter whose disk is as slow, and first ends an earlier write.
+ */
+const TICKS_PER_SYNC_TICK = 3;
+/** A voter's disk may be slower still, so the timeout also doubles with each failed election. Both stop at this factor. */
+const TIMEOUT_FACTOR_MAX = 16;
 const SCAN_BYTES = 1 << 20;
 /** Message.context of a vote in a leadership transfer: it ignores the leader's lease. */
 const CONTEXT_TRANSFER = 1;
@@ -57,6 +65,11 @@ export class Raft {
   /** Ticks since the last message of the leader (follower), the campaign (candidate) or the quorum check (leader). */
   #electionElapsed = 0;
   #electionTimeout = 0;
+  /** Terms that began since a leader was last known. */
+  #leaderlessTerms = 0;
+  /** Readys whose write is not durable yet. */
+  #unsynced = 0;
+  readonly #silenceTicks: number;
   /** Counted in every role, so that heartbeats of all groups of a host are due at the same ticks. */
   #heartbeatElapsed: number;
   #heartbeatDue = false;
@@ -70,6 +83,8 @@ export class Raft {
   /** Leader: target of a leadership transfer; proposals are refused meanwhile. */
   #transferee: ReplicaId = NONE;
   #transferElapsed = 0;
+  /** The term for which this replica campaigned because a leader handed over to it; 0 after any other campaign. */
+  #transferTerm = 0;
   /** Leader: bytes of entries of this term that are not committed. */
   #uncommittedBytes = 0;
 
@@ -105,6 +120,7 @@ export class Raft {
     const { hardState, conf } = options.log;
     this.id = options.id;
     this.#options = options;
+    this.#silenceTicks = Math.max(options.silenceTicks ?? 0, options.electionTicks);
     this.#log = new RaftLog(options.log);
     this.#heartbeatElapsed = (options.ticksPassed ?? 0) % options.heartbeatTicks;
     this.#term = hardState.term;
@@ -152,6 +168,11 @@ export class Raft {
     return this.#role === 'leader';
   }
 
+  /** True for a leader that got its term through a leadership transfer. */
+  get leadsByTransfer(): boolean {
+    return this.isLeader && this.#transferTerm === this.#term;
+  }
+
   /** Leader: first entry that an active member may need, also after a snapshot that it is fetching; Infinity: none. */
   get neededIndex(): number {
     let needed = Infinity;
@@ -184,14 +205,18 @@ export class Raft {
   #tickElection(): void {
     this.#electionElapsed++;
     const isEarly = this.#campaignIn > 0 && --this.#campaignIn === 0;
-    if (isEarly || this.#electionElapsed >= this.#electionTimeout) this.campaign();
+    const { electionTicks } = this.#options;
+    const waitsForLeader = this.#role === 'follower' && this.#leaderOfTerm !== NONE;
+    if (!waitsForLeader && this.#unsynced > 0 && this.#electionTimeout < TIMEOUT_FACTOR_MAX * electionTicks) this.#electionTimeout += TICKS_PER_SYNC_TICK;
+    const timeout = this.#electionTimeout + (waitsForLeader ? this.#silenceTicks - electionTicks : 0);
+    if (isEarly || this.#electionElapsed >= timeout) this.campaign();
   }
 
   #tickLeader(): void {
     this.#electionElapsed++;
     this.#tickSnapshots();
     if (this.#transferee !== NONE && ++this.#transferElapsed >= this.#options.electionTicks) this.#transferee = NONE;
-    if (this.#electionElapsed >= this.#options.electionTicks) {
+    if (this.#electionElapsed >= this.#silenceTicks) {
       this.#electionElapsed = 0;
       // CheckQuorum (thesis §6.2): a leader without a majority steps down.
       if (!this.#members.takeActiveQuorum(this.id)) {
@@ -389,6 +414,7 @@ export class Raft {
     const keepsCommit = (this.#log.waitsForCommit && !waited) || entries.some(isConfChange);
     const hardState = this.#takeHardState(keepsCommit);
     const sync = votes || entries.length > 0 || snapshot !== null || keepsCommit;
+    if (sync) this.#unsynced++;
     const ready: Ready = {
       hardState,
       keepsCommit,
@@ -436,6 +462,7 @@ export class Raft {
 
   /** The write of the Ready with `token` is durable, and so are all earlier ones. */
   persisted(token: PersistToken): void {
+    this.#unsynced--;
     this.#log.persisted(token, token.term === this.#term);
     if (this.#role !== 'leader') return;
     // The leader counts itself only now; its entries were sent before.
@@ -503,6 +530,7 @@ export class Raft {
     this.#becomeTerm(this.#term + 1);
     this.#resetTo('candidate', NONE);
     this.#voteFor(this.id);
+    this.#transferTerm = context === CONTEXT_TRANSFER ? this.#term : 0;
     this.#requestVotes(MessageType.vote, this.#term, context);
   }
 
@@ -569,6 +597,7 @@ export class Raft {
     invariant(term >= this.#term, 'I6', term, this.#term);
     if (term === this.#term) return;
     this.#term = term;
+    this.#leaderlessTerms++;
     this.#vote = NONE;
     this.#leaderOfTerm = NONE;
   }
@@ -620,11 +649,15 @@ export class Raft {
     invariant(this.#leaderOfTerm === NONE || this.#leaderOfTerm === leader, 'I1', this.#leaderOfTerm, leader);
     this.#leaderOfTerm = leader;
     this.#leader = leader;
+    this.#leaderlessTerms = 0;
+    if (this.#electionTimeout >= 2 * this.#options.electionTicks) this.#drawElectionTimeout();
   }
 
   #drawElectionTimeout(): void {
     const { electionTicks, random } = this.#options;
-    this.#electionTimeout = electionTicks + Math.floor(random() * electionTicks);
+    const failedElections = Math.max(0, this.#leaderlessTerms - 1);
+    const ticks = electionTicks * Math.min(TIMEOUT_FACTOR_MAX, 2 ** failedElections);
+    this.#electionTimeout = ticks + Math.floor(random() * ticks);
   }
 
   // ---- Messages by term and role
@@ -634,7 +667,7 @@ export class Raft {
     const { type } = message;
     if (type === MessageType.vote || type === MessageType.preVote) {
       // A live leader keeps its lease (thesis §4.2.3), except in a transfer.
-      const leased = this.#leader !== NONE && this.#electionElapsed < this.#options.electionTicks;
+      const leased = this.#role === 'leader' || (this.#leader !== NONE && this.#electionElapsed < this.#options.electionTicks);
       if (leased && message.context !== CONTEXT_TRANSFER) return false;
     }
     // Pre-votes do not change the term.

@@ -5,7 +5,7 @@ import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import { hedge, PeerRequests, type PeerNetwork, type RequestKind } from '../transport/index.ts';
 
-export type GroupRouter = Pick<Router, 'hosts' | 'hostsOf' | 'barrier'>;
+export type GroupRouter = Pick<Router, 'hosts' | 'readsHere' | 'hostsOf' | 'barrier'>;
 
 type Groups = readonly number[];
 
@@ -82,8 +82,9 @@ export function readGroups<T>(
   async function read(groups: Groups, asked: readonly string[]): Promise<T[]> {
     const timeoutMs = Math.floor(deadline - performance.now());
     const byNode = Map.groupBy(groups, (group) => {
-      if (router.hosts(group)) return null;
+      if (router.readsHere(group)) return null;
       const node = router.hostsOf(group).find((host) => !asked.includes(host));
+      if (node === undefined && router.hosts(group)) return null;
       if (node === undefined || timeoutMs <= 0) throw unreachable(group);
       return node;
     });

@@ -243,12 +243,12 @@ function describeJob({ name, state, succeededAt, error, backlog }: JobReport, no
   return { name, node, state, last_success_at: timeOf(succeededAt), last_error: error?.reason ?? null, last_error_at: timeOf(error?.at ?? null), backlog };
 }
 
-/** A `low` disk refuses new data, a `full` one writes nothing, and a `slow` one leads no group if another node can. */
+/** A `low` disk refuses new data, a `full` one writes nothing, and a `slow` one delays the writes that need it. */
 function machineOf(status: NodeStatus | undefined) {
-  if (status === undefined) return { version: null, disk: null };
-  const { space, slow, version, storageBytes, freeBytes } = status;
+  if (status === undefined) return { version: null, disk: null, lag: null };
+  const { space, slow, lag = null, version, storageBytes, freeBytes } = status;
   const state = space === 'hard' ? 'full' : space === 'soft' ? 'low' : slow ? 'slow' : 'ok';
-  return { version, disk: { state, used_bytes: storageBytes, free_bytes: freeBytes } };
+  return { version, disk: { state, used_bytes: storageBytes, free_bytes: freeBytes }, lag };
 }
 
 function unknownNode(name: NodeId): ApiError {

@@ -6,7 +6,7 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import type { StateMachine } from '../../raft/ports.ts';
-import type { GroupId } from '../../raft/types.ts';
+import type { GroupId, NodeId } from '../../raft/types.ts';
 import type { Config } from '../config/config.ts';
 import { PROGRAM_VERSION, TOPOLOGY_GROUP, WIRE_FORMAT } from '../base/constants.ts';
 import { StartError } from '../base/errors.ts';
@@ -19,6 +19,7 @@ import type { OtlpTraces } from '../telemetry/tracing.ts';
 import { ClusterClock, MACHINE_TIME, PeerDialer, PeerDoor, PeerKeys, PeerLinks, PeerRegistry, StoreFence, Ticker, Turn, type FoundingRecord, type Member, type NodeIdentity, type NodeTls } from '../transport/index.ts';
 import { admitNode } from './admission.ts';
 import { ClusterApi } from './cluster-api.ts';
+import { DelayMeter } from './delay-meter.ts';
 import { diskDemand, type DiskDemand } from './disk-demand.ts';
 import { FormatGate } from './format-gate.ts';
 import { FOUNDING_FORMATS, tooOldFor } from './formats.ts';
@@ -26,21 +27,24 @@ import { Founding } from './founding.ts';
 import { handOverAll } from './graceful-stop.ts';
 import { Health, type ReadinessStatus } from './health.ts';
 import { History } from './history.ts';
+import { HANG_MS, LagJudge, LATE_MS_MIN, type LagCause } from './lag.ts';
 import { Membership } from './membership.ts';
 import { PeerStatuses, type NodeStatus } from './peer-status.ts';
 import { Recorder } from './timeline/timeline-recorder.ts';
 import { TopologyMachine } from './topology-machine.ts';
 import { TopologyView } from './topology-view.ts';
 
-/** Raft's tick: an election takes 12 to 24 of them, a heartbeat every 2. */
+/** Raft's tick: a heartbeat is due every 2 of them (raft/options.ts). */
 const TICK_MS = 50;
 const DISK_CHECK_MS = 1000;
 const CLOCK_EXCHANGE_MS = 250;
 const READINESS_LOG_MS = 500;
 /** Interval at which changes of the cluster are noted. */
 const WATCH_MS = 1000;
-/** A node whose last sync took longer should lead no group. A sound disk syncs within a few milliseconds. */
-const SLOW_DISK_MS = 500;
+/** Interval at which this node looks for a write that hangs. */
+const HANG_CHECK_MS = 250;
+/** A status must arrive over the slowest link too, or its node could not learn that it lags. */
+const STATUS_TIMEOUT_MS = 10_000;
 
 export interface NodeParts {
   readonly config: Config;
@@ -85,6 +89,7 @@ export class ClusterNode {
   readonly health: Health;
   readonly history: History;
   readonly host: RaftHost;
+  readonly judge: LagJudge;
   readonly keys: PeerKeys;
   readonly links: PeerLinks;
   readonly machine: Machine;
@@ -98,6 +103,8 @@ export class ClusterNode {
   private readonly self: Member;
   private readonly turn = new Turn();
   private readonly ticker: Ticker;
+  private readonly meter: DelayMeter;
+  private readonly fence: StoreFence;
   private readonly receiver: SnapshotReceiver;
   private readonly statuses: PeerStatuses;
   private readonly recorder: Recorder;
@@ -117,14 +124,24 @@ export class ClusterNode {
     this.options = options;
     this.self = { name: identity.name, storeId: identity.storeId, address, ...(config.zone === null ? {} : { zone: config.zone }) };
     this.view = new TopologyView(identity.name);
-    this.ticker = new Ticker({ tickMs: TICK_MS, isIdle: () => this.host.isIdle, onLate: (ms) => metrics.loopLate(ms) });
+    this.meter = new DelayMeter({ now: () => performance.now(), disk: () => storage.stats() });
+    this.judge = new LagJudge({ now: () => performance.now(), logger });
+    this.ticker = new Ticker({
+      tickMs: TICK_MS,
+      isIdle: () => this.host.isIdle,
+      onLate: (ms) => {
+        metrics.loopLate(ms);
+        this.meter.timerWasLate(ms);
+      },
+    });
     const keys = new PeerKeys(config.clusterSecrets);
     this.keys = keys;
     this.dialer = new PeerDialer(keys, tls === null ? null : () => tls.peer());
     this.door = new PeerDoor(keys, () => metrics.peerRefused('unauthorized'));
     this.clock = new ClusterClock({ ...MACHINE_TIME, self: identity.name, members: () => [...this.view.members().keys()], logger });
+    this.fence = new StoreFence({ facts: storage.facts, identity, promises: () => this.countPromises(), wasMember: () => this.health.wasMember });
     this.links = this.createLinks();
-    this.statuses = new PeerStatuses(this.links, (isDetailed, hasJobs) => ({ ...(isDetailed ? this.recorder.detailedStatus() : this.status()), ...(hasJobs ? { jobs: this.jobs() } : {}) }));
+    this.statuses = new PeerStatuses(this.links, (isDetailed, hasJobs) => ({ ...(isDetailed ? this.recorder.detailedStatus() : this.status()), ...(hasJobs ? { jobs: this.jobs() } : {}) }), this.meter);
     this.machine = new Machine(storage, (group, reason) => {
       // If the mark cannot be written, the storage stops the node.
       storage.markDamaged(group, reason).catch(() => undefined);
@@ -139,6 +156,7 @@ export class ClusterNode {
       timeoutMs: config.requestTimeoutMs,
       isReadOnly: (group) => this.isReadOnly(group),
       placement: () => this.view.table,
+      lagOf: (name) => this.lagOf(name),
       screen: (group, command) => this.machine.screen(group, command),
       onApplied: (ms) => metrics.commitDuration.observe(ms),
       traces,
@@ -154,6 +172,7 @@ export class ClusterNode {
       view: this.view,
       machine: this.topologyMachine,
       statuses: this.statuses,
+      judge: this.judge,
       deadAfterMs: config.nodeDeadAfterMs,
       onReplicaRemoved: (group) => (group === TOPOLOGY_GROUP ? this.topologyMachine.forget() : this.machine.forget(group)),
       onRemoved: (reason) => this.health.stop('refused', reason),
@@ -230,10 +249,10 @@ export class ClusterNode {
     return this.router.pending > 0 || this.host.groups().some((group) => (this.host.status(group)?.proposalsWaiting ?? 0) > 0);
   }
 
-  /** host:port of the other nodes with a replica of the group: linked ones first, starting with another one each time. */
+  /** host:port of the other nodes with a replica of the group: linked ones that do not lag first, starting with another one each time. */
   hostAddresses(group: GroupId): string[] {
     const nodes = this.router.hostsOf(group);
-    const linked = nodes.filter((name) => this.links.isUp(name));
+    const linked = nodes.filter((name) => this.links.isUp(name) && !this.router.lags(name));
     const first = this.lookups++ % Math.max(1, linked.length);
     const inTurn = [...linked.slice(first), ...linked.slice(0, first), ...nodes.filter((name) => !linked.includes(name))];
     return inTurn.flatMap((name) => this.view.address(name) ?? []);
@@ -244,6 +263,10 @@ export class ClusterNode {
     const excess = new Map([[this.self.name, this.excessBytes()]]);
     for (const [node, { excessBytes = 0 }] of this.statuses.linked()) excess.set(node, excessBytes);
     return diskDemand(excess, this.view, (group) => this.host.status(group));
+  }
+
+  get isDiskHanging(): boolean {
+    return this.options.storage.stats().stalledMs > HANG_MS;
   }
 
   /** True if a full disk has halted this node. */
@@ -313,7 +336,7 @@ export class ClusterNode {
       dialer: this.dialer,
       self: () => ({ ...identity, clusterId: clusterId(), address, wireFormat: WIRE_FORMAT }),
       wireFormatInUse: () => this.view.table?.formats.wire ?? 0,
-      fence: new StoreFence({ facts: storage.facts, identity, promises: () => this.countPromises(), wasMember: () => this.health.wasMember }),
+      fence: this.fence,
       registry: new PeerRegistry({
         facts: storage.facts,
         storeId: identity.storeId,
@@ -324,7 +347,7 @@ export class ClusterNode {
       onFrame: (from, frame) => this.host.receive(from, frame),
       onUp: (peer) => {
         this.host.peerUp(peer.name);
-        this.statuses.refresh(DISK_CHECK_MS);
+        void this.exchangeStatuses();
         this.campaignIfPreferred();
       },
       onDown: (name) => {
@@ -367,6 +390,7 @@ export class ClusterNode {
     void this.recorder.open(record.clusterId);
     this.stops.push(this.history.open(this.ticker.every), this.ticker.every(WATCH_MS, () => this.watch()));
     this.stops.push(this.ticker.every(TICK_MS, () => this.host.tick()), this.ticker.every(DISK_CHECK_MS, () => void this.checkDisk()));
+    this.stops.push(this.ticker.every(HANG_CHECK_MS, () => this.checkHang()));
     if (this.view.table?.nodes.length === 1) for (const group of this.host.groups()) this.host.campaign(group);
     this.health.open();
     this.hasOpenGroups = true;
@@ -412,12 +436,12 @@ export class ClusterNode {
 
   private status(): NodeStatus {
     const { storage } = this.options;
-    const { lastBatchMs, stalledMs, sizeBytes, freeBytes } = storage.stats();
+    const { sizeBytes, freeBytes } = storage.stats();
     const leads = this.host.groups().filter((group) => this.host.isLeader(group));
     const { status, reason } = this.health.ready();
     return {
       space: storage.spaceState,
-      slow: Math.max(lastBatchMs, stalledMs) > SLOW_DISK_MS,
+      ...this.judge.standing(this.meter.sample()),
       leads,
       up: this.links.up(),
       damaged: this.membership.replicas.damaged(),
@@ -437,10 +461,30 @@ export class ClusterNode {
     return this.halted ? 0 : this.options.storage.reclaimer.excessBytes;
   }
 
+  /** Asks the peers for their statuses, and compares this node's delays with theirs. */
+  private async exchangeStatuses(): Promise<void> {
+    const sample = this.meter.sample();
+    this.judge.note(sample);
+    // An idle cluster makes no syncs, so it would never learn whether this disk is still slow, or all are.
+    if ((sample.disk ?? 0) > LATE_MS_MIN) this.fence.makeDue();
+    this.judge.compare(sample, await this.statuses.refresh(STATUS_TIMEOUT_MS));
+  }
+
+  /** Leaders cannot wait for the next exchange while a write hangs. */
+  private checkHang(): void {
+    if (this.isDiskHanging && this.judge.lag?.state !== 'lagging') void this.exchangeStatuses();
+  }
+
+  /** The cause for which a node lags now; else null. */
+  private lagOf(name: NodeId): LagCause | null {
+    const lag = name === this.self.name ? this.judge.lag : this.statuses.last(name)?.lag;
+    return lag?.state === 'lagging' ? lag.cause : null;
+  }
+
   private async checkDisk(): Promise<void> {
     const { storage, logger } = this.options;
     if (this.closing) return;
-    this.statuses.refresh(DISK_CHECK_MS);
+    void this.exchangeStatuses();
     if (this.halted) {
       if (!storage.hasRoom) return;
       // A stopped host cannot go on: the node starts again as after a crash.

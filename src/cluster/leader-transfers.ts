@@ -1,11 +1,12 @@
 /**
- * Moves leaderships: back to the preferred nodes of the topology table, and away from this node when it stops or when some
- * members cannot reach it. Raft makes sure that a group always finds a leader; this only decides where it should be.
+ * Moves leaderships: back to the preferred nodes of the topology table, and away from this node when it stops or lags
+ * (lag.ts). Raft makes sure that a group always finds a leader; this only decides where it should be.
  */
-import type { RaftHost } from '../../raft/host.ts';
+import type { GroupStatus, RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { PeerNetwork } from '../transport/index.ts';
+import { Fitness, fitnessOf, type LagJudge, type Standing } from './lag.ts';
 import { placedOn, type Topology } from './topology.ts';
 import type { TopologyView } from './topology-view.ts';
 
@@ -14,12 +15,10 @@ const TRANSFERS_MAX = 16;
 /** Rounds that a node must have been up before leaders move to it, so that a flapping link moves nothing. */
 const STEADY_ROUNDS = 4;
 /**
- * A leadership that came here while its preferred node was up was handed over: that node is stopping, or its disk is
- * slow. It goes back only if the node is still up after this many rounds.
+ * A leadership that came here while its preferred node was up was handed over: that node may be stopping.
+ * It goes back only if the node is still up after this many rounds.
  */
 const HANDED_OVER_ROUNDS = 40;
-/** Rounds without a link to a member that others reach. Their statuses list a dead member for a second longer. */
-const UNREACHED_ROUNDS = 8;
 /** Raft has given up a transfer by then (12 ticks); it is retried, maybe with another target. */
 const TRANSFER_RETRY_MS = 700;
 
@@ -30,8 +29,10 @@ interface LeaderTransfersOptions {
   readonly view: Pick<TopologyView, 'node'>;
   /** True if every member that is up has a link to the node. Requests are forwarded to a leader over that link only. */
   readonly isReached: (name: NodeId) => boolean;
-  /** True for a node with a slow disk: its groups would wait for it. */
-  readonly isSlow: (name: NodeId) => boolean;
+  /** This node's judgement of itself. */
+  readonly judge: Pick<LagJudge, 'round' | 'fitness'>;
+  /** A peer's, from its last status. */
+  readonly standingOf: (name: NodeId) => Standing | undefined;
   readonly logger: Pick<Logger, 'debug'>;
   /** Monotonic milliseconds. */
   readonly now: () => number;
@@ -40,8 +41,6 @@ interface LeaderTransfersOptions {
 export class LeaderTransfers {
   private readonly options: LeaderTransfersOptions;
   private rounds = 0;
-  /** Last round in which all members reached this node. */
-  private reachedAt = 0;
   /** Round since which a node has been up. */
   private readonly upSince = new Map<NodeId, number>();
   /** Term in which this node leads a group, and the round at which that was first seen. */
@@ -57,11 +56,11 @@ export class LeaderTransfers {
   }
 
   /**
-   * Transfers every leadership to a replica that all members reach; before a stop, to any live one if there is none.
-   * Returns how many are still here.
+   * Transfers every leadership to the fittest live replica; except before a stop, only where that helps. Returns how many
+   * are still here.
    */
   handOver(isStopping = true): number {
-    const { host, network, view, isReached, logger } = this.options;
+    const { host, logger } = this.options;
     const now = this.options.now();
     let led = 0;
     for (const group of host.groups()) {
@@ -71,10 +70,7 @@ export class LeaderTransfers {
       // A second target would split the vote with the first one.
       const begun = this.handedOver.get(group);
       if (begun?.term === status.term && now - begun.atMs < TRANSFER_RETRY_MS) continue;
-      const nodeOf = (replica: ReplicaId): NodeId => view.node(group, replica) ?? '';
-      const live = status.progress.filter((p) => !p.learner && network.isUp(nodeOf(p.replica)));
-      const reached = live.filter((p) => isReached(nodeOf(p.replica)));
-      const ready = (isStopping && reached.length === 0 ? live : reached).filter((p) => p.active && p.match >= status.commit);
+      const ready = this.successors(group, status, isStopping).filter((p) => p.active && p.match >= status.commit);
       const most = Math.max(...ready.map((p) => p.match));
       const best = ready.filter((p) => p.match === most);
       const target = best[group % best.length];
@@ -85,6 +81,22 @@ export class LeaderTransfers {
     return led;
   }
 
+  private successors(group: GroupId, { progress, conf }: GroupStatus, isStopping: boolean): GroupStatus['progress'] {
+    const { network, view, judge } = this.options;
+    const nodeOf = (replica: ReplicaId): NodeId => view.node(group, replica) ?? '';
+    const fitness = ({ replica }: { readonly replica: ReplicaId }): Fitness => this.fitnessOf(nodeOf(replica));
+    const live = progress.filter((p) => !p.learner && network.isUp(nodeOf(p.replica)));
+    const fitter = isStopping ? live : live.filter((p) => fitness(p) > judge.fitness);
+    // If a majority needs this node, writes wait for it under any leader.
+    if (!isStopping && judge.fitness === Fitness.lagging && 2 * fitter.length <= conf.voters.length) return [];
+    const best = Math.max(...fitter.map(fitness));
+    return fitter.filter((p) => fitness(p) === best);
+  }
+
+  private fitnessOf(peer: NodeId): Fitness {
+    return fitnessOf(this.options.standingOf(peer), this.options.isReached(peer));
+  }
+
   /** True if the node has been up for the last rounds. */
   isSteady(name: NodeId): boolean {
     return this.rounds - (this.upSince.get(name) ?? this.rounds) >= STEADY_ROUNDS;
@@ -92,11 +104,11 @@ export class LeaderTransfers {
 
   /** Moves leaderships back to their preferred nodes. Call several times a second. */
   round(topology: Topology): void {
-    const { host, self, logger } = this.options;
+    const { host, self, judge, logger } = this.options;
     this.rounds++;
     this.observe(topology);
-    if (this.options.isReached(self)) this.reachedAt = this.rounds;
-    if (this.rounds - this.reachedAt > UNREACHED_ROUNDS) return void this.handOver(false);
+    judge.round(this.options.isReached(self));
+    if (judge.fitness <= Fitness.lagging) return void this.handOver(false);
     let moved = 0;
     for (const group of host.groups()) {
       if (!host.isLeader(group)) {
@@ -133,7 +145,7 @@ export class LeaderTransfers {
   }
 
   private mayMove(group: GroupId, preferred: NodeId, ledSince: number): boolean {
-    if (!this.isSteady(preferred) || this.options.isSlow(preferred) || !this.options.isReached(preferred)) return false;
+    if (!this.isSteady(preferred) || this.fitnessOf(preferred) !== Fitness.sound) return false;
     // The table was changed after this node became the leader.
     if ((this.preferred.get(group)?.since ?? 0) > ledSince) return true;
     return (this.upSince.get(preferred) ?? 0) >= ledSince || this.rounds - ledSince >= HANDED_OVER_ROUNDS;

@@ -11,6 +11,7 @@ import { StateComparison, type Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, compareNames, encodeDocument, type Every, type FoundingRecord, type Member, type PeerLinks } from '../transport/index.ts';
 import { isSameFormats, OWN_FORMATS, raisableFormats, tooOldFor } from './formats.ts';
+import type { LagJudge } from './lag.ts';
 import { LeaderTransfers } from './leader-transfers.ts';
 import { unlinkedFrom, type PeerStatuses } from './peer-status.ts';
 import { ReplicaMover } from './replica-mover.ts';
@@ -38,6 +39,7 @@ interface MembershipOptions {
   readonly view: TopologyView;
   readonly machine: TopologyMachine;
   readonly statuses: PeerStatuses;
+  readonly judge: LagJudge;
   readonly deadAfterMs: number;
   /** A replica left this node. */
   readonly onReplicaRemoved: (group: GroupId) => void;
@@ -73,7 +75,7 @@ export class Membership {
     this.requests = new PeerRequests(links, RequestKind.topology, () => ({ table: view.table }));
     const isReached = (name: NodeId): boolean => this.unlinked(name).length === 0;
     this.mover = new ReplicaMover({ host, propose, isReached, logger });
-    this.transfers = new LeaderTransfers({ self: self.name, host, network: links, view, isReached, isSlow: (name) => statuses.isSlow(name), logger, now: () => performance.now() });
+    this.transfers = new LeaderTransfers({ self: self.name, host, network: links, view, isReached, judge: options.judge, standingOf: (name) => statuses.last(name), logger, now: () => performance.now() });
     this.planner = new ReplicaPlanner({
       self: self.name,
       deadAfterMs: options.deadAfterMs,

@@ -2,11 +2,11 @@
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import type { JobReport } from '../base/job.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
+import type { DelayMeter } from './delay-meter.ts';
+import type { Standing } from './lag.ts';
 
-export interface NodeStatus {
+export interface NodeStatus extends Standing {
   readonly space: 'ok' | 'soft' | 'hard';
-  /** Its disk is so slow that it should lead nothing. */
-  readonly slow: boolean;
   readonly leads: readonly GroupId[];
   /** Nodes that it has a live link with. */
   readonly up: readonly NodeId[];
@@ -72,16 +72,26 @@ export class PeerStatuses {
   private readonly network: PeerNetwork;
   private readonly requests: PeerRequests<StatusRequest, NodeStatus>;
   private readonly known = new Map<NodeId, NodeStatus>();
+  private readonly meter: Pick<DelayMeter, 'requestSent' | 'linkLost'>;
 
   /** `own`: status of this node. */
-  constructor(network: PeerNetwork, own: (isDetailed: boolean, hasJobs: boolean) => NodeStatus) {
+  constructor(network: PeerNetwork, own: (isDetailed: boolean, hasJobs: boolean) => NodeStatus, meter: Pick<DelayMeter, 'requestSent' | 'linkLost'>) {
     this.network = network;
+    this.meter = meter;
     this.requests = new PeerRequests(network, RequestKind.status, ({ detailed, jobs }) => own(detailed === true, jobs === true));
   }
 
-  /** Asks every linked peer. The last status of one that does not answer stays. */
-  refresh(timeoutMs: number): void {
-    for (const node of this.network.up()) this.requests.send(node, {}, timeoutMs).then((status) => this.known.set(node, status), () => this.forgetExcess(node));
+  /** Asks every linked peer, and resolves to the answers. The last status of one that does not answer stays. */
+  async refresh(timeoutMs: number): Promise<NodeStatus[]> {
+    const answers = this.network.up().map(async (node) => {
+      const ended = this.meter.requestSent(node);
+      const status = await this.requests.send(node, {}, timeoutMs).catch(() => null);
+      ended(status !== null);
+      if (status === null) this.forgetExcess(node);
+      else this.known.set(node, status);
+      return status;
+    });
+    return (await Promise.all(answers)).filter((status) => status !== null);
   }
 
   /** Leaders would shed an outdated excess again and again. */
@@ -99,8 +109,9 @@ export class PeerStatuses {
 
   /** The link to the node is down: of its last status, only the state of its disk still counts. */
   lost(node: NodeId): void {
+    this.meter.linkLost(node);
     const status = this.known.get(node);
-    if (status !== undefined) this.known.set(node, { ...status, leads: [], up: [], refused: [] });
+    if (status !== undefined) this.known.set(node, { ...status, leads: [], up: [], refused: [], lag: null });
   }
 
   /** The last status of each linked peer. */
@@ -113,7 +124,8 @@ export class PeerStatuses {
     return (this.known.get(node)?.space ?? 'ok') !== 'ok';
   }
 
-  isSlow(node: NodeId): boolean {
-    return this.known.get(node)?.slow ?? false;
+  /** The last status of the node, linked or not. */
+  last(node: NodeId): NodeStatus | undefined {
+    return this.known.get(node);
   }
 }

@@ -75,8 +75,14 @@ export class ContextReads {
     const request: Omit<ReadRequest, 'client'> = typeof freshness === 'string'
       ? { id, verb, consistency: freshness, afterVersion: undefined }
       : { id, verb, consistency: 'linearizable', afterVersion: freshness.afterVersion };
-    const answer = await this.readHere(request, timeoutMs, client);
-    return answer ?? this.requests.sendToAny(router.hostsOf(groupOf(id)), { ...request, client: client() }, deadline);
+    const group = groupOf(id);
+    const answer = freshness === 'stale' || router.readsHere(group) ? await this.readHere(request, timeoutMs, client) : null;
+    return answer ?? this.requests.sendToAny(router.hostsOf(group), { ...request, client: client() }, deadline);
+  }
+
+  /** Whether the replica of this node answers a linearizable read of the context that begins now. */
+  readsHere(id: string): boolean {
+    return this.options.router.readsHere(groupOf(id));
   }
 
   /** Whether this node has a replica of the context. */

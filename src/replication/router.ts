@@ -34,6 +34,8 @@ interface RouterOptions {
   readonly isReadOnly: (group: GroupId) => boolean;
   /** Null before this node belongs to a cluster. */
   readonly placement: () => Placement | null;
+  /** The cause for which a node lags behind its peers now; else null. Absent: no node lags. */
+  readonly lagOf?: (node: NodeId) => 'disk' | 'cpu' | 'link' | null;
   /** The reply to a command that must stay out of the log, by the applied state; else null. */
   readonly screen?: (group: GroupId, command: Uint8Array) => unknown;
   /** Milliseconds from a proposal on its leader, here, until it was applied here. */
@@ -87,10 +89,25 @@ export class Router {
     return this.host.serves(group);
   }
 
-  /** The other nodes with a replica of the group: linked nodes first, and of these the likely leader. */
+  /**
+   * True if the group's replica on this node is the first choice for a current read. A replica applies only what its disk
+   * has synced, so while that disk lags, a sound host answers sooner.
+   */
+  readsHere(group: GroupId): boolean {
+    if (!this.hosts(group)) return false;
+    if (this.options.lagOf?.(this.options.self) !== 'disk') return true;
+    return !this.otherHosts(group).some((node) => this.network.isUp(node) && !this.lags(node));
+  }
+
+  /** True while the node lags behind its peers: calls should not wait for it. */
+  lags(node: NodeId): boolean {
+    return (this.options.lagOf?.(node) ?? null) !== null;
+  }
+
+  /** The other nodes with a replica of the group: linked nodes first, of these the sound ones, and then the likely leader. */
   hostsOf(group: GroupId): NodeId[] {
-    const hint = this.hints.get(group);
-    const order = (node: NodeId): number => (this.network.isUp(node) ? 0 : 2) + (node === hint ? 0 : 1);
+    const hint = this.knownLeader(group) ?? this.hints.get(group);
+    const order = (node: NodeId): number => (this.network.isUp(node) ? 0 : 4) + (this.lags(node) ? 2 : 0) + (node === hint ? 0 : 1);
     return this.otherHosts(group).sort((a, b) => order(a) - order(b));
   }
 
@@ -263,9 +280,14 @@ export class Router {
 
   /** The node to propose to: the leader if this node knows it, else the best host to ask. */
   private leaderNode(group: GroupId): NodeId | null {
-    const leader = this.host.leader(group);
-    if (leader !== 0) return this.options.placement()?.groups[group]?.replicas.find((replica) => replica.id === leader)?.node ?? null;
+    if (this.host.leader(group) !== 0) return this.knownLeader(group);
     return this.hosts(group) ? null : (this.hostsOf(group)[0] ?? null);
+  }
+
+  /** The node of the leader that the replica on this node follows. */
+  private knownLeader(group: GroupId): NodeId | null {
+    const leader = this.host.leader(group);
+    return this.options.placement()?.groups[group]?.replicas.find((replica) => replica.id === leader)?.node ?? null;
   }
 
   /** The host to ask after `node`, which knows no leader. */

@@ -7,14 +7,17 @@ import type { Attachments, AttachmentForm } from './attachments.ts';
 import { decodeSlice, type ContextReads } from '../reads/index.ts';
 
 interface ExportAccess {
-  readonly reads: Pick<ContextReads, 'read' | 'isHere'>;
+  readonly reads: Pick<ContextReads, 'read' | 'readsHere'>;
   readonly attachments: Pick<Attachments, 'inline'>;
 }
 
 export type ExportQuery = Omit<MessagesQuery, 'limit'> & { readonly attachmentForm?: AttachmentForm };
 
 export async function openExport({ reads, attachments }: ExportAccess, id: string, { attachmentForm = 'inline', ...range }: ExportQuery, consistency: Consistency): Promise<MessageExport> {
-  const read = async (query: SliceQuery, how: Consistency) => ({ ...(await reads.read(id, { verb: 'slice', query }, how)), isHere: reads.isHere(id) });
+  const read = async (query: SliceQuery, how: Consistency) => {
+    const wasHere = reads.readsHere(id);
+    return { ...(await reads.read(id, { verb: 'slice', query }, how)), isHere: wasHere && reads.readsHere(id) };
+  };
   let answer = await read({ ...range, lastSeq: null }, consistency);
   async function* slices(): AsyncGenerator<Buffer> {
     for (;;) {

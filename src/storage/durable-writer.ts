@@ -59,7 +59,7 @@ class CountingSink implements RowSink {
 
 export class DurableWriter {
   /** `lastBatchMs` includes the sync and any wait for a compaction; `batchStartedAt` is 0 while no batch is in flight. */
-  readonly stats = { rows: 0, lastBatchMs: 0, batchStartedAt: 0 };
+  readonly stats = { rows: 0, lastBatchMs: 0, lastBatchAt: 0, batchStartedAt: 0 };
   private readonly db: Database;
   private readonly throttle: WriterOptions['throttle'];
   private readonly onError: (error: Error) => void;
@@ -149,14 +149,17 @@ export class DurableWriter {
   }
 
   private finish(jobs: readonly Job[]): void {
-    this.stats.lastBatchMs = performance.now() - this.stats.batchStartedAt;
+    this.stats.lastBatchAt = performance.now();
+    this.stats.lastBatchMs = this.stats.lastBatchAt - this.stats.batchStartedAt;
     this.stats.batchStartedAt = 0;
     this.onSynced(this.stats.lastBatchMs);
     // Jobs that the callbacks submit form one batch, started after the last callback.
     this.inFlight = [];
     for (const job of jobs) job.done(null);
     this.inFlight = null;
-    if (this.urgent.length + this.bulk.length > 0) this.start();
+    // Raft submits its next write at the end of this turn. Behind a batch that began now, it would wait for one more sync.
+    if (this.urgent.length > 0) setImmediate(() => this.urgent.length > 0 && this.wake());
+    else if (this.bulk.length > 0) this.start();
     else this.announceIdle();
   }
 

@@ -13,4 +13,4 @@ export type { IdRange, KeyedRow } from './row-scans.ts';
 export { DamagedChunkError, rowsOfChunk, SnapshotError } from './snapshot-chunks.ts';
 export type { StagedSnapshot } from './snapshot-chunks.ts';
 export { Storage } from './storage.ts';
-export type { NewGroup, StorageOptions } from './storage.ts';
+export type { NewGroup, StorageOptions, StorageStats } from './storage.ts';

@@ -44,6 +44,8 @@ const TICK_MS = 1_000;
 
 interface StreamServerOptions extends HubSource, Omit<ChangeSource, 'shares'>, DialOptions {
   readonly hosts: (group: number) => boolean;
+  /** False if another node's replica is the better source. */
+  readonly readsHere: (group: number) => boolean;
   /** host:port of the nodes with a replica of the group, the most likely to answer first. */
   readonly hostAddresses: (group: number) => readonly string[];
   readonly connectionsMax: number;
@@ -283,8 +285,10 @@ export class StreamServer {
 
   private async find(stream: StreamRequest, isEvents: boolean): Promise<Origin | null> {
     const group = groupOf(stream.context);
-    const header = await this.localHeader(stream.context, group);
-    if (header !== null) return isEvents && this.hasEnded(header, stream) ? null : { at: 'here' };
+    const originHere = (header: ContextHeader): Origin | null => (isEvents && this.hasEnded(header, stream) ? null : { at: 'here' });
+    const isFirstChoice = this.options.readsHere(group);
+    const header = isFirstChoice ? await this.localHeader(stream.context, group) : null;
+    if (header !== null) return originHere(header);
     let refused = new ApiError('raft_unavailable', `No node that hosts Raft group ${group} can be reached. Retry.`);
     for (const address of this.options.hostAddresses(group)) {
       const outcome = await dialPeer(address, peerStreamTarget(stream, isEvents), this.options);
@@ -294,6 +298,10 @@ export class StreamServer {
       // Other errors are the same on every node.
       if (refused.status !== 503) break;
     }
+    // A replica on a slow disk is better than none.
+    const isTransient = refused.status === 503 || refused.status === 429;
+    const slow = !isFirstChoice && isTransient ? await this.localHeader(stream.context, group) : null;
+    if (slow !== null) return originHere(slow);
     throw refused;
   }
 

@@ -151,6 +151,7 @@ type Counts<Name extends string> = Readonly<Record<Name, number>>;
 interface NodeState {
   readonly host: Pick<RaftHost, 'groups' | 'status' | 'stats'>;
   readonly cluster: Counts<'members' | 'peersUp' | 'snapshotsSent'>;
+  readonly lag: { readonly state: string; readonly cause: string } | null;
   readonly comparison: Counts<'comparisons' | 'mismatches'>;
   readonly disk: Counts<'level0Files' | 'sizeBytes' | 'freeBytes'>;
   readonly cooling: { readonly contexts: Counts<'hot' | 'cold'>; readonly isDiskGuarded: boolean };
@@ -173,6 +174,7 @@ const SAMPLED: readonly (readonly [name: string, help: string, read: (state: Nod
   ['fastpaca_raft_apply_lag_entries', 'Committed entries that are not applied yet, over all groups.', ({ host }) => statusesOf(host).reduce((sum, { commit, applied }) => sum + commit - applied, 0)],
   ['fastpaca_raft_term_changes_total', 'Term changes on this node.', ({ host }) => host.stats.termChanges],
   ['fastpaca_raft_elections_total', 'Elections won by this node.', ({ host }) => host.stats.elections],
+  ['fastpaca_raft_leader_transfers_total', 'Elections won by this node because the leader handed over to it.', ({ host }) => host.stats.transfers],
   ['fastpaca_raft_proposals_total', 'Proposals accepted by leaders on this node.', ({ host }) => host.stats.proposals],
   ['fastpaca_raft_snapshots_sent_total', 'Snapshots of groups sent to other nodes and to backups.', ({ cluster }) => cluster.snapshotsSent],
   ['fastpaca_raft_snapshots_installed_total', 'Snapshots installed on this node.', ({ host }) => host.stats.snapshotsInstalled],
@@ -214,6 +216,9 @@ function createSampledMetrics(registry: Registry): (sample: () => NodeState) => 
       return [[state === undefined ? 0 : read(state)]];
     });
   }
+  addScraped(registry, { name: 'fastpaca_node_lagging', help: '1 while this node is far slower than its peers, by the cause.', labelNames: ['cause'] }, () =>
+    ['disk', 'cpu', 'link'].map((cause) => [Number(state?.lag?.state === 'lagging' && state.lag.cause === cause), cause]),
+  );
   addJobMetrics(registry, () => state?.jobs ?? []);
   return (sample) => {
     source = sample;

@@ -132,6 +132,11 @@ export class StoreFence {
     return this.#writing === null && this.#options.promises() !== this.#promised;
   }
 
+  /** Asks for a checkpoint although nothing was promised. Peers store it too, so every linked node measures a sync. */
+  makeDue(): void {
+    this.#promised = Number.NaN;
+  }
+
   /** Resolves when the next checkpoint is durable. Rejects if the disk fails. */
   writeCheckpoint(): Promise<void> {
     if (this.#writing !== null) return this.#writing;

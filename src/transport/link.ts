@@ -34,10 +34,10 @@ import type { RequestDone, RequestFailure } from './peer-network.ts';
 const LINK_BUFFER_BYTES_MAX = 32 * 1024 * 1024;
 /** Requests in flight on one link. At the bound requests fail with 'link_down'. */
 const LINK_REQUESTS_MAX = 65_536;
-/** Liveness checks without a received byte after which a peer counts as dead. */
-const SILENT_CHECKS_MAX = 4;
-/** Liveness checks that a handshake may take; it includes a synced write on both sides. */
-const HANDSHAKE_CHECKS_MAX = 20;
+/** Liveness checks without a received byte after which a peer counts as dead: a second, and the interval of its pings. */
+const SILENT_CHECKS_MAX = 5;
+/** Liveness checks that a handshake may take; it includes a synced write on both sides, which may wait for several others. */
+const HANDSHAKE_CHECKS_MAX = 60;
 const CLOSE_REFUSED = 4403;
 const EMPTY = new Uint8Array(0);
 

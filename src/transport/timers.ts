@@ -5,7 +5,7 @@ export type Every = (ms: number, work: () => void) => () => void;
 
 /**
  * Ticks coalesced into one timer wakeup while idle. With Raft's ticks of 50 ms an idle leader then sends a heartbeat every
- * 200 ms: three within the shortest election timeout.
+ * 200 ms: three within a follower's lease.
  */
 export const IDLE_TICKS = 4;
 

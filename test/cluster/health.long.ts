@@ -1,6 +1,7 @@
 /** Readiness over real hosts: it comes when every replica has caught up, stays when others stop, goes when the node is cut off. */
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
+import { LagJudge } from '../../src/cluster/lag.ts';
 import { LeaderTransfers } from '../../src/cluster/leader-transfers.ts';
 import { TopologyView } from '../../src/cluster/topology-view.ts';
 import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
@@ -74,7 +75,7 @@ describe('leader transfers', () => {
   const start = (node: MeshNode): void => {
     const view = new TopologyView(node.name);
     view.update(mesh.topology);
-    const transfers = new LeaderTransfers({ self: node.name, host: node.host, network: node.network, view, isReached: () => true, isSlow: () => false, logger: SILENT, now: () => performance.now() });
+    const transfers = new LeaderTransfers({ self: node.name, host: node.host, network: node.network, view, isReached: () => true, judge: new LagJudge({ now: () => performance.now(), logger: SILENT }), standingOf: () => undefined, logger: SILENT, now: () => performance.now() });
     running.set(node, { transfers, timer: setInterval(() => transfers.round(mesh.topology), 250) });
   };
   const groups = [0, 1, 2, 3, 4, 5, 6, 7];

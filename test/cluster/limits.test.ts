@@ -9,8 +9,8 @@ import { SYNC_BYTES_MAX } from '../../src/ingest/ingest.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
 
 test('failover, stop, disk samples and worker threads have their documented limits', () => {
-  const { linkDownSpreadTicks, electionTicks, writeStallTicks } = HOST_DEFAULTS;
-  assert.deepEqual([linkDownSpreadTicks, electionTicks, writeStallTicks], [6, 12, 20]);
+  const { linkDownSpreadTicks, electionTicks, silenceTicks } = HOST_DEFAULTS;
+  assert.deepEqual([linkDownSpreadTicks, electionTicks, silenceTicks], [6, 12, 32]);
   assert.deepEqual([STOP_MS, DISK_SAMPLE_MS, SYNC_BYTES_MAX], [10_000, 3_600_000, 10_240]);
 });
 

@@ -17,8 +17,9 @@ test('of a node whose link was down, the last status says nothing about others u
       up: () => ['b'],
     },
     () => STATUS,
+    { requestSent: () => () => undefined, linkLost: () => undefined },
   );
-  statuses.refresh(1000);
+  void statuses.refresh(1000);
   await until('the status of b', () => statuses.linked().get('b')?.up.length === 1);
   statuses.lost('b');
   assert.deepEqual(statuses.linked().get('b')?.up, []);

@@ -730,19 +730,6 @@ describe('host: failures', () => {
     assert.equal(leader.status().progress.find(({ replica }) => replica === 2)?.state, 'replicate');
   });
 
-  it('hands over leadership when its disk hangs', () => {
-    const bench = leading();
-    bench.propose('x');
-    bench.turn();
-    assert.equal(bench.writesInFlight, 1);
-    for (let i = 0; i < HOST_DEFAULTS.writeStallTicks + 1; i++) {
-      bench.receive(2, { type: MessageType.appendResponse, term: bench.status().term, index: bench.status().lastIndex });
-      bench.host.tick();
-      bench.turn();
-    }
-    assert.ok(bench.take(MessageType.timeoutNow).some(({ to }) => to === 2));
-  });
-
   it('compacts entries that every member has, up to the durable applied index', () => {
     const bench = alone({ compactEntriesMin: 5, compactTicks: 1 });
     for (let i = 0; i < 20; i++) bench.propose(`p${i}`);

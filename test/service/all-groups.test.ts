@@ -13,6 +13,7 @@ const down = (): Promise<string> => Promise.reject(new ApiError('raft_unavailabl
 function read(hosts: Record<string, () => Promise<string>>): Promise<string[]> {
   const router = {
     hosts: (group: number) => group === 0,
+    readsHere: (group: number) => group === 0,
     hostsOf: () => Object.keys(hosts),
     barrier: async () => true,
   };
@@ -45,7 +46,7 @@ test('waiting reads confirm their groups at once, a refused one never, and all l
   const queue = new FairQueue({ what: 'reads', ...bounds });
   const barriers: ((isHosted: boolean) => void)[] = [];
   const barrier = () => new Promise<boolean>((resolve) => barriers.push(resolve));
-  const router = { hosts: () => true, hostsOf: () => [], barrier };
+  const router = { hosts: () => true, readsHere: () => true, hostsOf: () => [], barrier };
   const reads = ['a', 'b', 'c', 'd'].map((name) => {
     const hosted = { groups: [0], deadline: 0, turn: queue.enter(() => '') };
     return readInTurn(router, hosted, async () => name).catch(({ code }: ApiError) => code);

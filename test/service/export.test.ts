@@ -35,7 +35,7 @@ function exporter(rows: () => MemoryRows, isHere = true) {
     asked.push({ query: verb.query, consistency });
     return { ...read(rows(), id, verb, { fetched: new ArchivePages(), cache: new RenderCache() }), appliedIndex: null };
   };
-  const access = { reads: { read: readSlice, isHere: () => isHere }, attachments: { inline: () => assert.fail('no message has a file') } };
+  const access = { reads: { read: readSlice, readsHere: () => isHere }, attachments: { inline: () => assert.fail('no message has a file') } };
   return { asked, exporter: { open: (id: string, query: ExportQuery, consistency: Consistency) => openExport(access, id, query, consistency) } };
 }
 

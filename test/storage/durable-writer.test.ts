@@ -11,6 +11,13 @@ interface Write extends PromiseWithResolvers<void> {
 
 const putRow = (sink: RowSink): void => sink.put(Uint8Array.of(1), Uint8Array.of(2));
 
+/** Ends the write, and lets the next batch begin. */
+async function end(write: Write | undefined): Promise<void> {
+  write?.resolve();
+  await turn();
+  await turn();
+}
+
 function openWriter({ isBehind = false } = {}) {
   const writes: Write[] = [];
   const errors: Error[] = [];
@@ -53,8 +60,7 @@ test('a job is done only when its own batch is durable', async () => {
   for (const name of ['first', 'second']) writer.submit(putRow, () => done.push(name));
   await turn();
   assert.deepEqual([writes.length, done], [1, []]);
-  writes[0]?.resolve();
-  await turn();
+  await end(writes[0]);
   assert.deepEqual([writes.length, done], [2, ['first']]);
   writes[1]?.resolve();
   await writer.drained();
@@ -89,8 +95,7 @@ test('a batch has urgent jobs first, and 256 KiB of bulk work beside them or 1 M
   void writer.drained().then(() => (isDrained = true));
   for (const write of writes) {
     assert.equal(isDrained, false);
-    write.resolve();
-    await turn();
+    await end(write);
   }
   assert.deepEqual([batches, isDrained], [['u', 'ubb', 'bbbbbbbb', 'b'], true]);
 });
@@ -99,10 +104,16 @@ test('jobs that callbacks submit share the next batch', async () => {
   const { writer, writes } = openWriter();
   let done = 0;
   writer.submit(putRow, () => [1, 2].forEach(() => writer.submit(putRow, () => done++)));
-  for (const write of writes) {
-    write.resolve();
-    await turn();
-  }
+  for (const write of writes) await end(write);
+  assert.deepEqual([writes.length, done], [2, 2]);
+});
+
+test("Raft's next write, which comes at the end of the turn, shares the batch of a waiting job", async () => {
+  const { writer, writes } = openWriter();
+  let done = 0;
+  writer.submit(putRow, () => setImmediate(() => writer.submit(putRow, () => done++)));
+  writer.submit(putRow, () => done++);
+  for (const write of writes) await end(write);
   assert.deepEqual([writes.length, done], [2, 2]);
 });
 

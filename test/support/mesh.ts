@@ -186,7 +186,7 @@ export class MeshNode {
     };
     this.host = new RaftHost(
       // With these short ticks, one slow sync of a busy machine would move the leadership.
-      { ...HOST_DEFAULTS, writeStallTicks: 1_000_000, node: name, random: Math.random },
+      { ...HOST_DEFAULTS, node: name, random: Math.random },
       {
         storage,
         transport: this.network,

@@ -373,6 +373,10 @@ export interface components {
                     used_bytes: number;
                     free_bytes: number;
                 } | null;
+                lag: {
+                    state: "lagging" | "recovering";
+                    cause: "disk" | "cpu" | "link";
+                } | null;
             }[];
             groups: {
                 id: number;

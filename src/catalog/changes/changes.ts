@@ -165,7 +165,7 @@ export class Changes {
   /** null: this node. undefined: no further replica can be reached. */
   #hostOf(group: number, attempt: number): string | null | undefined {
     const { router, network } = this.#options;
-    const isHere = router.hosts(group);
+    const isHere = router.readsHere(group);
     if (isHere && attempt === 0) return null;
     const others = router.hostsOf(group).filter((node) => network.isUp(node));
     return others[isHere ? attempt - 1 : attempt];

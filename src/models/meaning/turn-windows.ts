@@ -12,6 +12,7 @@ import { minus } from '../../base/seq-ranges.ts';
 import { withoutMeaning } from '../../queries/index.ts';
 import type { AppLabels, Freshness, Meaning, ReadVerb, RecallNeed } from '../../queries/index.ts';
 import type { TurnMeaning } from '../../queries/index.ts';
+import type { Router } from '../../replication/index.ts';
 import { turnNameOf, type Reads } from '../../reads/index.ts';
 import type { ContextService } from '../../service/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
@@ -33,6 +34,7 @@ export interface TurnWindowsOptions {
   readonly store: Pick<ContextService, 'reads' | 'typed'>;
   readonly questions: Pick<Questions, 'meaningOf'>;
   readonly network: PeerNetwork;
+  readonly router: Pick<Router, 'lags'>;
   /** The name of this node. */
   readonly self: string;
 }
@@ -82,8 +84,8 @@ export class TurnWindows implements Reads {
   }
 
   async #ask(turn: Turn): Promise<Meaning> {
-    const { network, self } = this.#options;
-    const nodes = [self, ...network.up()].toSorted();
+    const { network, router, self } = this.#options;
+    const nodes = [self, ...network.up()].filter((name) => !router.lags(name)).toSorted();
     const node = nodes[groupOf(turn.context.id) % nodes.length] ?? self;
     if (node === self) return this.#compare(turn);
     const askedAt = performance.now();

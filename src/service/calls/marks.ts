@@ -2,7 +2,7 @@
 import type { ArchiveReads } from '../../../archiver/index.ts';
 import { groupOf } from '../../base/context-id.ts';
 import { findMarks, isCold, newestImage, type MarkHit } from '../../contexts/index.ts';
-import type { Machine } from '../../replication/index.ts';
+import type { Machine, Router } from '../../replication/index.ts';
 import { RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { GroupRead, readHostedGroups, type GroupRouter } from '../../catalog/index.ts';
 import type { Consistency } from '../../queries/index.ts';
@@ -20,7 +20,7 @@ export interface MarkQuery {
 interface MarksOptions {
   readonly machine: Pick<Machine, 'rows'>;
   readonly archive: Pick<ArchiveReads, 'marks'>;
-  readonly router: GroupRouter;
+  readonly router: GroupRouter & Pick<Router, 'lags'>;
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'up'>;
   readonly timeoutMs: number;
 }
@@ -53,7 +53,8 @@ export class Marks {
   #findAtPeers({ groups, marks }: MarkQuery): Promise<MarkHit[]> {
     const { router, network } = this.#options;
     const { promise, resolve } = Promise.withResolvers<MarkHit[]>();
-    const searches = network.up().map(async (node) => {
+    const peers = network.up().filter((node) => !router.lags(node));
+    const searches = peers.map(async (node) => {
       const hosted = groups.filter((group) => router.hostsOf(group).includes(node));
       const request = { groups: hosted, marks, consistency: 'stale' } as const;
       const { hits } = await this.#read.partOf(node, request, PEER_MS);

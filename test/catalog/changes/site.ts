@@ -148,6 +148,7 @@ export class Site {
       appliedIndex: (group) => this.#appliedIndex(group),
       router: {
         hosts: (group) => group % 2 === self && !this.removed.has(group),
+        readsHere: (group) => group % 2 === self && !this.removed.has(group),
         hostsOf: (group) => (group % 2 === self ? [] : [String(group % 2)]),
         barrier: async () => true,
       },

@@ -23,6 +23,8 @@ export class Network {
   weather: Weather = CLEAR;
   /** Added to the time of every frame. */
   latencyMs = 0;
+  /** The only node whose frames, in and out, take `latencyMs`; null: all nodes. */
+  distant: NodeId | null = null;
   /** A network that lets a node with an older disk speak as its present self: two of the mutants. */
   readonly acceptsAnyone: boolean;
   readonly counts = { dropped: 0, duplicated: 0, slowed: 0, refused: 0, cut: 0 };
@@ -83,12 +85,13 @@ export class Network {
   }
 
   /** Milliseconds that something takes on its way now. */
-  delay(): number {
+  delay(...ends: NodeId[]): number {
     if (this.#chance.yes(this.weather.slow)) {
       this.counts.slowed += 1;
       return this.#chance.float() * SLOW_MS;
     }
-    return this.latencyMs + DELAY_MS + this.#chance.float() * SPREAD_MS;
+    const isFar = this.distant === null || ends.includes(this.distant);
+    return (isFar ? this.latencyMs : 0) + DELAY_MS + this.#chance.float() * SPREAD_MS;
   }
 
   send(from: NodeId, to: NodeId, bytes: number, deliver: () => void): void {
@@ -106,7 +109,7 @@ export class Network {
     const resets = this.#resets.get(pair) ?? 0;
     for (let copy = 0; copy < copies; copy++) {
       this.#buffered.set(pair, (this.#buffered.get(pair) ?? 0) + bytes);
-      this.#clock.after(this.delay(), () => {
+      this.#clock.after(this.delay(from, to), () => {
         this.#buffered.set(pair, (this.#buffered.get(pair) ?? 0) - bytes);
         if (!this.isCut(from, to) && (this.#resets.get(pair) ?? 0) === resets) deliver();
       });

@@ -17,6 +17,7 @@ import type { DiskFaults } from './disk.ts';
 import { Disk, DiskGroup, MemoryStorage } from './disk.ts';
 import type { History, State } from './history.ts';
 import { EMPTY_STATE, Violation } from './history.ts';
+import { LagWatch, Syncs } from './lag-watch.ts';
 import type { Memberships } from './memberships.ts';
 import type { Mutant } from './mutants.ts';
 import type { Network } from './network.ts';
@@ -33,7 +34,7 @@ export const SMALL_LIMITS: Omit<HostOptions, 'node' | 'random'> = {
   electionTicks: 12, heartbeatTicks: 2, messageBytesMax: 300, inflightMessagesMax: 4, inflightBytesMax: 1500, uncommittedBytesMax: 3000,
   committedBytesMax: 400, waitingMax: 200, applyEntriesMax: 8, applyBytesMax: 500, nodeInflightBytesMax: 3000, frameBytesMax: 800,
   logKeepBytesMax: 400, logKeepBytesNodeMax: 1500, compactEntriesMin: 4, compactTicks: 10, readRetryTicks: 4, linkDownSpreadTicks: 6,
-  writeStallTicks: 12,
+  silenceTicks: 16,
 };
 
 /** State shared by the nodes of a run. */
@@ -79,6 +80,7 @@ export interface Life {
   /** Refused by its peers: it runs, but nobody listens. */
   readonly outcast: boolean;
   readonly steward: Steward;
+  readonly lag: LagWatch;
   /** Cluster time as this process sees it. */
   readonly time: ClusterClock;
   /** Processes of peers whose time was heard. */
@@ -95,6 +97,8 @@ export class SimNode {
   life: Life | null = null;
   pausedUntil = 0;
   slowDiskUntil = 0;
+  /** Added to the time of every sync. */
+  syncMs = 0;
   /** How far the machine's clock is off. */
   skewMs = 0;
   /** Replicas that found themselves damaged; they take no part until they are replaced. */
@@ -118,9 +122,10 @@ export class SimNode {
     // Nodes that start together cannot tell which of two clocks is behind.
     this.skewMs = Math.max(0, this.skewMs);
     disk.opens.push(chance.int(0, 2 ** 31));
-    const storage = new MemoryStorage<State>(disk, (work) => clock.after(this.#diskMs(), work), this.#world.diskFaults?.(this) ?? null, () => chance.float() < STATE_WAITS);
+    const syncs = new Syncs(clock);
+    const storage = new MemoryStorage<State>(disk, (work) => syncs.run(this.diskMs(), work), this.#world.diskFaults?.(this) ?? null, () => chance.float() < STATE_WAITS);
     const host = new RaftHost({ ...SMALL_LIMITS, node: this.id, random: chance.float }, this.#ports(storage));
-    const life: Life = { host, storage, states: new Map(), outcast: !network.introduces(disk.storeId, disk.opens), steward: new Steward(this, this.#world), time: this.#newTime(), met: new Set(), told: null };
+    const life: Life = { host, storage, states: new Map(), outcast: !network.introduces(disk.storeId, disk.opens), steward: new Steward(this, this.#world), lag: new LagWatch(this, this.#world, syncs), time: this.#newTime(), met: new Set(), told: null };
     this.life = life;
     for (const [group, image] of disk.groups) {
       if (image.rotten !== 0) this.damaged.add(group);
@@ -264,10 +269,11 @@ export class SimNode {
     if (this.pausedUntil <= clock.now && !life.outcast) life.steward.round(life);
   }
 
-  #diskMs(): number {
+  /** The time of a sync that begins now. */
+  diskMs(): number {
     const { clock, chance } = this.#world;
     const slow = this.slowDiskUntil > clock.now;
-    return slow ? 100 + chance.float() * 1400 : 0.5 + chance.float() * 3;
+    return this.syncMs + (slow ? 100 + chance.float() * 1400 : 0.5 + chance.float() * 3);
   }
 
   /** Runs `work` in this life only, and not while the process is stopped. */

@@ -19,11 +19,14 @@ import type { Mutant } from './mutants.ts';
 import { CLEAR, Network } from './network.ts';
 import type { World } from './node.ts';
 import { founded, proposal, SimNode } from './node.ts';
+import { anySlowness, runSlowness, type Slowness } from './slow-parts.ts';
 import { leaderOf } from './steward.ts';
 
 export interface RunOptions {
   readonly seed: number;
   readonly mutant?: Mutant | undefined;
+  /** In place of all other faults. */
+  readonly slowness?: Slowness | undefined;
   /** Called with what happens, in order. */
   readonly trace?: ((line: string) => void) | undefined;
 }
@@ -59,6 +62,7 @@ export function runSeed(options: RunOptions): RunResult {
 class Run {
   readonly #seed: number;
   readonly #mutant: Mutant | undefined;
+  readonly #slowness: Slowness | undefined;
   readonly #clock = new Clock();
   readonly #chance: Chance;
   readonly #network: Network;
@@ -87,6 +91,7 @@ class Run {
   constructor(options: RunOptions) {
     this.#seed = options.seed;
     this.#mutant = options.mutant;
+    this.#slowness = options.slowness;
     this.#chance = new Chance(options.seed);
     const chance = this.#chance;
     this.#network = new Network(this.#clock, chance, options.mutant === 'wiped-votes' || options.mutant === 'older-generation');
@@ -124,9 +129,10 @@ class Run {
     let violation: string | null = null;
     try {
       this.#found();
-      this.#storm(this.#chance.int(200, 360));
+      if (this.#slowness === undefined) this.#storm(this.#chance.int(200, 360));
       this.#calm();
-      if (this.#chance.yes(0.3)) this.#halfLinks();
+      if (this.#slowness === undefined && this.#chance.yes(0.3)) this.#halfLinks();
+      if (this.#slowness !== undefined || this.#chance.yes(0.3)) this.#slowPart(this.#slowness ?? anySlowness(this.#chance));
       this.#slowLinks();
     } catch (error) {
       if (!(error instanceof Error)) throw error;
@@ -236,6 +242,23 @@ class Run {
         const leader = leaderOf(this.#world, group)?.node;
         expect(leader !== node && leader !== other, `group ${group} is led by ${leader?.id}, which not all members reach`);
       }
+    });
+    this.#calm();
+  }
+
+  /** In a sound cluster, disks or links become slow, and recover. */
+  #slowPart(slowness: Slowness): void {
+    this.#count('slowParts');
+    this.#world.trace(() => `--- slow: ${JSON.stringify(slowness)}`);
+    runSlowness(slowness, {
+      world: this.#world,
+      groups: this.#groups,
+      propose: (group, acked) => this.#propose(group, acked),
+      crash: (node) => this.#crash(node),
+      tick: () => {
+        this.#work(this.#chance.yes(0.3) ? 1 : 0);
+        this.#runFor(TICK_MS);
+      },
     });
     this.#calm();
   }

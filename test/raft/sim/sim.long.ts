@@ -10,7 +10,7 @@ import { MUTANTS } from './mutants.ts';
 const SEEDS = Number(process.env['SIM_SEEDS'] ?? 300);
 const FROM = Number(process.env['SIM_FROM'] ?? 1);
 const MUTANT_SEEDS = 1000;
-const FAULTS = ['crashes', 'cuts', 'partitions', 'resets', 'jumps', 'transfers', 'wipes', 'rots', 'rollbacks', 'joins', 'drains', 'removals', 'selfRemovals', 'newAddresses', 'halfLinks', 'changes', 'refused', 'dropped', 'duplicated'];
+const FAULTS = ['crashes', 'cuts', 'partitions', 'resets', 'jumps', 'transfers', 'wipes', 'rots', 'rollbacks', 'joins', 'drains', 'removals', 'selfRemovals', 'newAddresses', 'halfLinks', 'slowParts', 'changes', 'refused', 'dropped', 'duplicated'];
 
 describe('simulated clusters', () => {
   it(`keep every invariant over ${SEEDS} seeds of faults, and converge when the faults stop`, async () => {

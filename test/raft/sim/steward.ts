@@ -67,6 +67,7 @@ export class Steward {
   /** Runs this node's part in the changes that the table asks for. */
   round(life: Life): void {
     this.#hear(life);
+    life.lag.round(life, this.linked());
     const table = this.#node.table();
     if (table === null) {
       if (this.#world.mutant === 'found-from-absence') this.#foundAlone();
@@ -126,14 +127,15 @@ export class Steward {
     return unlinkedFrom(name, new Map([...peers, [this.#node.id, linked]])).length === 0;
   };
 
-  #newTransfers({ host }: Life): LeaderTransfers {
+  #newTransfers({ host, lag }: Life): LeaderTransfers {
     return new LeaderTransfers({
       self: this.#node.id,
       host,
       network: { isUp: (name) => this.linked().includes(name) },
       view: { node: (group, replica) => this.#node.table()?.groups[group]?.replicas.find(({ id }) => id === replica)?.node },
       isReached: this.#isReached,
-      isSlow: () => false,
+      judge: lag.judge,
+      standingOf: (name) => lag.standingOf(name),
       logger: { debug: () => undefined },
       now: () => this.#world.clock.now,
     });

@@ -69,7 +69,12 @@ export class OneGroup implements ListedRows {
 
 /** A node that hosts all groups. */
 export const ALONE = {
-  router: { hosts: () => true, hostsOf: () => [], barrier: async () => true },
+  router: {
+    hosts: () => true,
+    readsHere: () => true,
+    hostsOf: () => [],
+    barrier: async () => true,
+  },
   network: { request: () => undefined, handle: () => undefined },
   timeoutMs: 60_000,
 };

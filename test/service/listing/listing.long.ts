@@ -83,7 +83,7 @@ describe('listing', () => {
     const listing = new Listing({
       rows,
       indexes,
-      router: { hosts, hostsOf: () => Object.keys(peers), barrier: async (group) => (barriers.push(group), hosts(group)) },
+      router: { hosts, readsHere: hosts, hostsOf: () => Object.keys(peers), barrier: async (group) => (barriers.push(group), hosts(group)) },
       network: {
         request: (name, _kind, body, _timeoutMs, done) => {
           const peer = peers[name];
@@ -409,7 +409,7 @@ describe('listing', () => {
           return read(rows);
         },
       },
-      router: { hosts: () => true, hostsOf: () => [], barrier: async () => true },
+      router: { hosts: () => true, readsHere: () => true, hostsOf: () => [], barrier: async () => true },
       network: { request: () => assert.fail(), handle: () => undefined },
       timeoutMs: 5000,
     });

@@ -1,0 +1,245 @@
+/**
+ * Judgement of whether this node should lead. Slow is relative: a node lags only if its peers are
+ * far faster, because leaders gain nothing by moving among equally slow nodes. Each node judges
+ * itself, and tells the result in its status.
+ *
+ * Once a second, the node samples its delays, and then asks its peers for theirs. The sample is
+ * late if one of its delays is over 50 ms, and four times the worst recent one of most peers.
+ *
+ *   state        entered                                  leaders
+ *   sound        at the start, and after the quiet time   return here
+ *   lagging      after 5 late samples of 8, or after      leave, if a group has a majority
+ *                one of over a second                     without this node
+ *   recovering   when the node no longer lags             stay where they are
+ *
+ * Example: all disks sync in 2 ms, until this node's takes 300 ms. Five seconds later it lags. When
+ * its disk is fast again, it recovers for 10 s. If it lags again after its leaders have returned,
+ * it recovers for 20 s, then for 40 s, and so on. Had all disks taken 300 ms, no sample would have
+ * been late.
+ */
+import type { Logger } from '../telemetry/log.ts';
+
+/** In the order in which they are blamed. */
+export const LAG_CAUSES = ['disk', 'cpu', 'link'] as const;
+export type LagCause = (typeof LAG_CAUSES)[number];
+
+/**
+ * In milliseconds. `disk`: a sync. `cpu`: the wait for the event loop. `link`: a round trip to the
+ * nearest peer.
+ */
+export type Delays = Readonly<Record<LagCause, number>>;
+
+export interface Sample extends Pick<Delays, 'cpu'> {
+  /** By the monotonic clock. */
+  readonly at: number;
+  /** Null if the node has not synced lately. */
+  readonly disk: number | null;
+  /** Null until a peer has answered for the first time. */
+  readonly link: number | null;
+}
+
+export interface Lag {
+  readonly state: 'lagging' | 'recovering';
+  readonly cause: LagCause;
+}
+
+/** The part of a node's status that comes from this file. Version 0.4.0 sends only `slow`. */
+export interface Standing {
+  /** Its disk is slow, whether or not those of its peers are faster. */
+  readonly slow: boolean;
+  readonly lag?: Lag | null;
+  /** The worst recent ones, with which its peers compare theirs. */
+  readonly delays?: Delays;
+}
+
+/**
+ * How well a node would lead; more is better. Only a sound node gets its leaders back. An unreached
+ * node lacks a link to a member that is up, so it is worse than a slow one: that member cannot
+ * forward calls to it at all.
+ */
+export const Fitness = { unreached: 0, lagging: 1, doubtful: 2, sound: 3 } as const;
+export type Fitness = (typeof Fitness)[keyof typeof Fitness];
+
+export function fitnessOf(standing: Standing | undefined, isReached: boolean): Fitness {
+  if (!isReached) return Fitness.unreached;
+  if (standing?.lag?.state === 'lagging') return Fitness.lagging;
+  return standing?.lag || standing?.slow ? Fitness.doubtful : Fitness.sound;
+}
+
+/** The delay of a lost link, and of whatever was not measured. No delay counts as longer. */
+export const UNKNOWN_MS = 60_000;
+/** Shorter delays are never late, however fast the peers are. */
+export const LATE_MS_MIN = 50;
+/** One late sample above this is enough. */
+export const HANG_MS = 1000;
+const FACTOR = 4;
+const SAMPLES = 8;
+const LATE_SAMPLES_MIN = 5;
+/** A hang counts for this long, because after a lost link the comparison has to wait for the next. */
+const HANG_MEMORY_MS = 2500;
+/** Longer than HANG_MEMORY_MS, so that a hang of all nodes is forgotten by none before the others. */
+const WORST_MEMORY_MS = 5000;
+/** Statuses list a dead member for a second longer, so a missing link counts only after this time. */
+const UNREACHED_MS = 2000;
+const QUIET_MS_MIN = 10_000;
+/** After this much time as a sound node, the quiet time is the shortest again. */
+export const QUIET_MS_MAX = 600_000;
+/** Operators are told of a disk above this, even if no peer has a better one. It moves no leader. */
+const SLOW_DISK_MS = 250;
+
+interface LagJudgeOptions {
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+  readonly logger: Pick<Logger, 'info' | 'warn'>;
+}
+
+export class LagJudge {
+  readonly #options: LagJudgeOptions;
+  /** The oldest first. */
+  #samples: Sample[] = [];
+  /** The cause for which each of the last comparisons was late, or null. */
+  #comparisons: (LagCause | null)[] = [];
+  /** The cause that the last comparison gave for a lag, or null. */
+  #cause: LagCause | null = null;
+  #unreachedSince: number | null = null;
+  #lag: Lag | null = null;
+  /** When the state last changed; null while the node has never lagged. */
+  #changedAt: number | null = null;
+  #quietMs = QUIET_MS_MIN;
+
+  constructor(options: LagJudgeOptions) {
+    this.#options = options;
+  }
+
+  /** Null while the node is sound. */
+  get lag(): Lag | null {
+    return this.#lag;
+  }
+
+  get fitness(): Fitness {
+    return fitnessOf({ slow: this.#hasSlowDisk, lag: this.#lag }, !this.#isUnreached);
+  }
+
+  /** `current`: a sample of now, which has the delays that have begun since the last one. */
+  standing(current: Sample): Required<Standing> {
+    return { slow: this.#hasSlowDisk, lag: this.#lag, delays: this.#worstDelays(current) };
+  }
+
+  get #isUnreached(): boolean {
+    const since = this.#unreachedSince;
+    return since !== null && this.#options.now() - since >= UNREACHED_MS;
+  }
+
+  get #hasSlowDisk(): boolean {
+    if (this.#cause === 'disk') return true;
+    const syncs = this.#samples.slice(-SAMPLES).map(({ disk }) => disk ?? 0);
+    if ((syncs.at(-1) ?? 0) > HANG_MS) return true;
+    return syncs.filter((ms) => ms > SLOW_DISK_MS).length >= LATE_SAMPLES_MIN;
+  }
+
+  #worstDelays(current: Sample): Delays {
+    const samples = [...this.#since(current.at - WORST_MEMORY_MS), current];
+    const syncs = samples.flatMap(({ disk }) => disk ?? []);
+    const worst = (delays: number[]): number => Math.ceil(Math.max(...delays));
+    return {
+      disk: syncs.length === 0 ? UNKNOWN_MS : worst(syncs),
+      cpu: worst(samples.map(({ cpu }) => cpu)),
+      link: worst(samples.map(({ link }) => link ?? UNKNOWN_MS)),
+    };
+  }
+
+  note(sample: Sample): void {
+    const isKept = ({ at }: Sample, i: number): boolean =>
+      i > this.#samples.length - SAMPLES || at >= sample.at - WORST_MEMORY_MS;
+    this.#samples = [...this.#samples.filter(isKept), sample];
+  }
+
+  /**
+   * The peers must have been asked after the sample was taken. Older answers would lack a slowness
+   * that has hit all nodes at once, and each node would take it for its own.
+   */
+  compare(sample: Sample, peers: readonly Standing[]): void {
+    const delays = delaysOf(peers);
+    const late = lateCause(sample, delays, LATE_MS_MIN);
+    this.#comparisons = [...this.#comparisons, late].slice(-SAMPLES);
+    const causes = this.#comparisons.filter((cause) => cause !== null);
+    const recent = this.#since(sample.at - HANG_MEMORY_MS).filter(({ at }) => at <= sample.at);
+    const hangs = recent.flatMap((each) => lateCause(each, delays, HANG_MS) ?? []);
+    this.#cause = commonest(causes.length >= LATE_SAMPLES_MIN ? causes : hangs);
+    this.#advance();
+  }
+
+  /** `isReached`: every member that is up has a link to this node. Call several times a second. */
+  round(isReached: boolean): void {
+    this.#unreachedSince = isReached ? null : (this.#unreachedSince ?? this.#options.now());
+    this.#advance();
+  }
+
+  #since(at: number): Sample[] {
+    return this.#samples.filter((sample) => sample.at >= at);
+  }
+
+  #advance(): void {
+    const cause = this.#cause ?? (this.#isUnreached ? 'link' : null);
+    const stateMs = this.#options.now() - (this.#changedAt ?? 0);
+    if (cause !== null) this.#lagBy(cause, stateMs);
+    else if (this.#lag?.state === 'lagging') this.#recover(this.#lag.cause);
+    else if (this.#lag !== null && stateMs >= this.#quietMs) this.#change(null);
+  }
+
+  #lagBy(cause: LagCause, stateMs: number): void {
+    if (this.#lag?.state === 'lagging' && this.#lag.cause === cause) return;
+    if (this.#lag === null) {
+      const isRelapse = this.#changedAt !== null && stateMs < QUIET_MS_MAX;
+      this.#quietMs = isRelapse ? Math.min(2 * this.#quietMs, QUIET_MS_MAX) : QUIET_MS_MIN;
+    }
+    this.#change({ state: 'lagging', cause });
+    this.#options.logger.warn({ type: 'lagging', cause }, 'this node lags behind its peers');
+  }
+
+  #recover(cause: LagCause): void {
+    this.#change({ state: 'recovering', cause });
+    this.#options.logger.info(
+      { type: 'lag_ended', quiet_ms: this.#quietMs },
+      'this node no longer lags, its leaders return after a quiet time',
+    );
+  }
+
+  #change(lag: Lag | null): void {
+    this.#lag = lag;
+    this.#changedAt = this.#options.now();
+  }
+}
+
+/**
+ * A node of 0.4.0 returns leaders to any node whose disk is not slow. So beside such a node, only a
+ * hanging write is late, as it was in that version.
+ */
+function delaysOf(peers: readonly Standing[]): Delays[] {
+  const reported = peers.flatMap(({ delays }) => delays ?? []);
+  if (reported.length === peers.length) return reported;
+  return peers.map(({ slow }) => ({
+    disk: slow ? UNKNOWN_MS : HANG_MS / FACTOR,
+    cpu: UNKNOWN_MS,
+    link: UNKNOWN_MS,
+  }));
+}
+
+/** Null if no delay of the sample is above `msMin`, and far above that of most peers. */
+function lateCause(sample: Sample, peers: readonly Delays[], msMin: number): LagCause | null {
+  // A starting node is busy, and has no leaders to lose.
+  if (sample.link === null) return null;
+  const isLate = (cause: LagCause): boolean => {
+    const ms = Math.min(sample[cause] ?? 0, UNKNOWN_MS);
+    // The event loop delays the end of a sync and the answer of a peer too.
+    if (ms <= msMin || (cause !== 'cpu' && ms <= FACTOR * sample.cpu)) return false;
+    return 2 * peers.filter((peer) => ms > FACTOR * peer[cause]).length > peers.length;
+  };
+  return LAG_CAUSES.find(isLate) ?? null;
+}
+
+function commonest(causes: readonly LagCause[]): LagCause | null {
+  const count = (cause: LagCause): number => causes.filter((each) => each === cause).length;
+  const most = Math.max(1, ...LAG_CAUSES.map(count));
+  return LAG_CAUSES.find((cause) => count(cause) === most) ?? null;
+}
