@@ -57,7 +57,8 @@ async function waitsFor(node: NodeProcess, members: string): Promise<void> {
 }
 
 // The first release follows below, and test/service/upgrade.long.ts has the previous one.
-for (const release of [RELEASES[4], RELEASES[5], RELEASES[6], RELEASES[7], RELEASES[8]]) {
+for (const format of [4, 5, 6, 7, 8, 9] as const) {
+  const release = RELEASES[format];
   test(`a node of ${release} keeps its data, and stores the first writes as sent`, async (t) => {
     const node = (await startRelease(t, 1, releasedServer(release))).node(0);
     const stored = await read(node);

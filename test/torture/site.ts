@@ -62,8 +62,7 @@ export async function createSite(count: number, seed: number, hasMeaning: boolea
       FASTPACA_EMBEDDING_URL: embeddings.url,
       FASTPACA_EMBEDDING_MODEL: 'stand-in',
     };
-    // The previous release refuses these settings.
-    node.start({ ...model, ...(main === undefined && meaning), ...grace, ...env }, main);
+    node.start({ ...model, ...meaning, ...grace, ...env }, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
     });

@@ -321,10 +321,10 @@ const TYPES = Object.keys(COMMANDS);
 const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 
 /** The formats of commands that this version writes and reads. */
-export const COMMAND_FORMAT = 10;
+export const COMMAND_FORMAT = 11;
 export const COMMAND_FORMAT_MIN = 1;
 /** The command format of the previous release, at which a rolling upgrade begins. */
-export const SERVED_FORMAT_MIN = 9;
+export const SERVED_FORMAT_MIN = 10;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;
 const STAMP_AT = 2;
