@@ -18,8 +18,6 @@ export interface ArchiveOptions {
     readonly migrateOnBoot: boolean;
   };
   readonly backlog: Pick<Backlog, 'pending' | 'read' | 'ack' | 'trim' | 'stateOf' | 'allCalls' | 'fillShare'>;
-  /** Whether a node of 0.3.0 may still write to the archive. */
-  readonly hasOlderNodes?: () => boolean;
   readonly metrics: Gauges<'pendingRows' | 'pendingContexts'> &
     Counters<'attempted' | 'inserted' | 'bytesAttempted' | 'bytesInserted' | 'jsonRefused' | 'rollbacks'> &
     ContextGauges<'lag' | 'tailSize' | 'llmTokenCount'> & { readonly flushDuration: { observe(milliseconds: number): void } };

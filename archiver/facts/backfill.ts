@@ -70,7 +70,7 @@ interface Pass {
   readonly fills: (context: string) => Promise<boolean>;
 }
 
-type BackfillOptions = Pick<ArchiveOptions, 'backlog' | 'log' | 'hasOlderNodes'> & {
+type BackfillOptions = Pick<ArchiveOptions, 'backlog' | 'log'> & {
   readonly config: Pick<ArchiveOptions['config'], 'migrateOnBoot'>;
 };
 
@@ -94,7 +94,7 @@ export class Backfill {
       await client.query(LIST);
       return true;
     }
-    if (hasUnchecked && (await this.#listNullColumns(client))) return true;
+    if (hasUnchecked && (await client.query(LIST_NULL_COLUMNS)).rows.length > 0) return true;
     if (lastId !== null) {
       this.#pass = { afterId: 0, lastId, fills: this.#options.backlog.fillShare() };
       return true;
@@ -102,12 +102,6 @@ export class Backfill {
     if (hasOldViews) await this.#switchViews(client);
     if (!hasOldViews && !this.#hasCheckedTenants) await this.#checkTenants(client);
     return false;
-  }
-
-  async #listNullColumns(client: Queryable): Promise<boolean> {
-    // An older node would also take rows off the list without filling their columns.
-    if (this.#options.hasOlderNodes?.() === true) return false;
-    return (await client.query(LIST_NULL_COLUMNS)).rows.length > 0;
   }
 
   async #fillNext(client: Queryable, pass: Pass): Promise<boolean> {

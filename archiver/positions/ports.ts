@@ -93,7 +93,7 @@ export type DatabaseFault = 'behind' | 'ahead' | 'empty' | 'foreign';
 export interface Report {
   readonly verdict: Verdict | 'unreachable' | 'off';
   readonly position: ClusterPosition | null;
-  /** By group. Nodes of 0.3.0 leave it out. */
+  /** By group. Absent if the node has no view of its database. */
   readonly groups?: readonly GroupPosition[];
 }
 

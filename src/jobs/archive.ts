@@ -4,7 +4,7 @@ import { hostsData, type ClusterNode, type NodeParts } from '../cluster/index.ts
 import { groupOf } from '../base/context-id.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
-import { decodeHeader, isVisible, ROOM_FORMAT } from '../contexts/index.ts';
+import { decodeHeader, isVisible } from '../contexts/index.ts';
 import { policyText, renderMessage } from '../queries/index.ts';
 import { Prices } from '../prices/index.ts';
 import type { Indexes } from '../catalog/index.ts';
@@ -55,8 +55,7 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     hasArchivedContexts: () => hasArchivedContexts(storage, node.groups().filter(node.hosts)),
     now: () => clock.now(),
   };
-  const hasOlderNodes = () => !router.hasFormat(ROOM_FORMAT);
-  const archive = config.archiver && (await openArchive({ config: config.archiver, backlog: new Backlog(node), hasOlderNodes, metrics: metrics.archive, log: logger, random: Math.random }, node, cluster));
+  const archive = config.archiver && (await openArchive({ config: config.archiver, backlog: new Backlog(node), metrics: metrics.archive, log: logger, random: Math.random }, node, cluster));
   const commandFormat = () => formats.commandFormat(performance.now() + config.requestTimeoutMs);
   const archiveControl = new ArchiveControl({ self: identity.name, archive, cluster, peers, commandFormat });
   const settle = (contexts: readonly string[]) => settleLosses(null, contexts, node);

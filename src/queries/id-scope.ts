@@ -10,7 +10,7 @@ export interface Patterns {
 export interface IdScope {
   /** Of stored ids, so it names the tenant too; '' for all without a tenant. */
   readonly prefix: string;
-  /** Only these contexts, which all have the prefix. Nodes of command format 9 ignore the field. */
+  /** Only these contexts, which all have the prefix. */
   readonly patterns?: Patterns | undefined;
 }
 

@@ -2,7 +2,7 @@
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { minus, seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
-import { ERASED_AT_ONCE, ROOM_FORMAT } from '../contexts/index.ts';
+import { ERASED_AT_ONCE } from '../contexts/index.ts';
 import type { AuthoredCursor, Command, Reply, Share } from '../contexts/index.ts';
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
@@ -72,10 +72,10 @@ export class People {
 
     const all = (field: 'seqs' | 'unsure' | 'others'): SeqRanges =>
       pages.reduce((seqs: SeqRanges, page) => union(seqs, page[field] ?? []), []);
-    const hasPosts = this.#hasRoomRules && pages.some((page) => page.hasPosts);
+    const hasPosts = pages.some((page) => page.hasPosts);
     const { share: found = 'none', version = 0 } = pages[0] ?? {};
     const share = hasPosts ? 'part' : found;
-    const hers = this.#hasRoomRules ? minus(all('seqs'), all('unsure')) : all('seqs');
+    const hers = minus(all('seqs'), all('unsure'));
     const hasLeftovers = pages.some((page) => page.hasLeftovers);
     const seqs = share === 'part' ? hers : [];
     return { share, version, seqs, others: all('others'), hasLeftovers, hasPosts };
@@ -87,16 +87,11 @@ export class People {
     if (share !== 'part') return share === 'whole' ? 'purged' : 'left';
     const read = await this.shareOf(context, erasure.person);
     const { hasPosts } = read;
-    if (this.#hasRoomRules && (read.share === 'whole' || hasPosts))
+    if (read.share === 'whole' || hasPosts)
       share = await this.#purgeOwned(context, erasure, { hasPosts });
     if (share === 'whole') return 'purged';
     const isPart = share === 'part' && read.share === 'part';
     return isPart ? this.#eraseMessages(context, erasure, read) : 'left';
-  }
-
-  /** Before that, a context cannot list leftovers, so an erasure takes what is in doubt. */
-  get #hasRoomRules(): boolean {
-    return this.#options.router.hasFormat(ROOM_FORMAT);
   }
 
   async #purgeOwned(
@@ -115,10 +110,9 @@ export class People {
     { version: readVersion, seqs: ranges, hasLeftovers }: PersonsShare,
   ): Promise<PersonErased> {
     const left = seqsOf(ranges);
-    const leftovers = this.#hasRoomRules && { hasLeftovers };
     do {
       const seqs = left.splice(-ERASED_AT_ONCE).reverse();
-      const step = { context, person, seqs, readVersion, isLast: left.length === 0, ...leftovers };
+      const step = { context, person, seqs, readVersion, isLast: left.length === 0, hasLeftovers };
       const reply = await this.#options.propose({ type: 'erase_author', ...step });
       if (!reply.ok && reply.code === 'erasures_pending') break;
       if (accepted(context, 'erase_author', reply).isDone) return 'redacted';

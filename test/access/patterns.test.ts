@@ -1,7 +1,7 @@
 /** The scope that the routes give to the reads of a credential with several patterns. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ROOM_FORMAT, storedId } from '../../src/contexts/index.ts';
+import { storedId } from '../../src/contexts/index.ts';
 import { openApp } from './app.ts';
 import { jwt, SECRET } from './setup.ts';
 
@@ -24,20 +24,4 @@ test('a listing covers the patterns within its prefix, and an erasure still take
   }
   assert.equal(await status(token, 'GET /contexts?prefix=room/10'), 403);
   assert.equal(await status(token, 'DELETE /contexts?purge=true&user=ada'), 403);
-});
-
-test('while a node may ignore patterns, a read of all groups needs one prefix', async (t) => {
-  let format = ROOM_FORMAT - 1;
-  const formats = { isOpen: true, commandFormat: () => format };
-  const { ask, status } = await openApp(t, ENV, { formats });
-  const token = await holding('ada/*', 'room/1');
-  for (const path of ['/contexts', '/changes', '/search/recent?q=a']) {
-    const { statusCode, body } = await ask(token, `GET ${path}`);
-    assert.equal(statusCode, 403, path);
-    assert.match(body, /Until all nodes are upgraded/);
-  }
-  assert.equal(await status(token, 'GET /contexts?prefix=a'), 200);
-  assert.equal(await status(token, 'GET /search?q=a'), 200);
-  format = ROOM_FORMAT;
-  assert.equal(await status(token, 'GET /contexts'), 200);
 });

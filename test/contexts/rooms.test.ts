@@ -34,7 +34,7 @@ function peopleOf(store: Store): People {
   };
   return new People({
     reads: { read } as never,
-    router: { propose: () => assert.fail(), hasFormat: (format) => format <= store.format },
+    router: { propose: () => assert.fail(), hasFormat: () => true },
     propose: async (command) => store.run(command, ++store.now).reply,
   });
 }
@@ -75,7 +75,7 @@ function report(store: Store, person: string): Store {
   });
 }
 
-/** Written by the previous release, and then upgraded. */
+/** Written by 0.3.0, and then upgraded. */
 function released(write: (store: Store) => Store): Store {
   const store = fresh();
   store.format = POSITION_FORMAT;
@@ -150,16 +150,16 @@ const ERASURES: Record<string, [() => Store, string, person?: string]> = {
     () => vote(fresh().say('bob').say('ada').say('', assistant()), 'ada', 3),
     '2,3',
   ],
-  'she spoke first in a channel of the previous release': [() => released(channel), '1, named'],
-  'she was alone in the previous release': [
+  'she spoke first in a channel of 0.3.0': [() => released(channel), '1, named'],
+  'she was alone in 0.3.0': [
     () => released((store) => store.put('').say('', system()).say('ada').say('', assistant())),
     'purged',
   ],
-  'she opened a room with a title in the previous release': [
+  'she opened a room with a title in 0.3.0': [
     () => released((store) => store.put('ada', TITLE).say('ada').say('bob')),
     '1, named',
   ],
-  'she moderated in the previous release': [
+  'she moderated in 0.3.0': [
     () => released((store) => after(store.put('').say('ada').say('bob'), 'cy', edit('cy', 2))),
     'nothing, named',
     'cy',
@@ -198,12 +198,6 @@ test('an erasure that needs trimmed messages can bring them back', () => {
   const reply = store.eraseAuthor('ada', { seqs: [5, 3], readVersion: version });
   assert.ok(!reply.ok && reply.code === 'rows_needed');
   assert.equal(reply.erasedVersion, erasedVersion);
-});
-
-test('during the upgrade, an erasure takes what it did before', async () => {
-  const store = released((each) => each.say('bob').say('ada').say('', announcement()));
-  store.format = POSITION_FORMAT;
-  assert.equal(await erase(store), '2,3');
 });
 
 test('her fork of a room is hers until another person writes in it', async () => {

@@ -5,7 +5,7 @@ import { toJson } from '../../queries/index.ts';
 import { keepEventSource } from '../../streams/index.ts';
 import { lastingOf } from '../hooks/rights.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
-import { LIST_FILTERS, PREFIX, readableScope, storedTerms, userTerms } from './context-routes.ts';
+import { LIST_FILTERS, narrowedScope, PREFIX, storedTerms, userTerms } from './context-routes.ts';
 import { count, LIMIT, listOf, pageSize, text, withOptional } from './schemas.ts';
 
 const CHANGE = withOptional(
@@ -83,7 +83,7 @@ export function mountChangeRoutes(api: Api, deps: ApiRouteDeps): void {
     const { grant, headers } = request;
     const { limit, prefix, user, 'metadata.KEY': metadata } = request.query;
     const terms = [...userTerms(grant, user), ...storedTerms(grant, metadata)];
-    const query = { ...(await readableScope(grant, prefix, deps)), terms, limit: pageSize(limit) };
+    const query = { ...narrowedScope(grant, prefix), terms, limit: pageSize(limit) };
     // Clients reconnect with their first URL, so Last-Event-ID is newer.
     const cursor = String(headers['last-event-id'] ?? '') || request.query.cursor;
     const name = clientOf(request);

@@ -6,7 +6,7 @@ import { FairQueue } from '../../base/fair-queue.ts';
 import { coversContext, scopeWithin } from '../../base/rights.ts';
 import { eraseFamily } from '../../catalog/index.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
-import { leftoversTerm, metadataTerm, PERSON_LENGTH_MAX, personTerm, ROOM_FORMAT, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
+import { leftoversTerm, metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
 import { LIST_ORDERS, type IdScope, type Patterns } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
@@ -59,7 +59,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const terms = [...storedTerms(grant, request.query['metadata.KEY']), ...userTerms(grant, request.query.user)];
     if (request.query.leftovers_of !== null) terms.push(leftoversTerm(grant.tenant, request.query.leftovers_of));
     const descending = direction === null ? order !== 'id' : direction === 'desc';
-    const query = { limit: pageSize(limit), cursor, ...(await readableScope(grant, prefix, deps)), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
+    const query = { limit: pageSize(limit), cursor, ...narrowedScope(grant, prefix), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
   });
 
@@ -166,7 +166,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { grant } = request;
     if (q === '' && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
     const terms = storedTerms(grant, request.query['metadata.KEY']);
-    const query = { text: q || null, target, ...(await readableScope(grant, prefix, deps)), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
+    const query = { text: q || null, target, ...narrowedScope(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
     const sources = { listing, scanner: store.scanner };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await new RecentSearch(sources, query, client).page(), appliedIndex: null })));
   });
@@ -302,20 +302,12 @@ export function storedScope(grant: Grant, asked: string): Patterns {
   };
 }
 
-/** As `storedScope`. A single prefix needs no patterns, so all nodes can serve it. */
-function narrowedScope(grant: Grant, asked: string): IdScope {
+/** As `storedScope`. A single prefix needs no patterns. */
+export function narrowedScope(grant: Grant, asked: string): IdScope {
   const patterns = storedScope(grant, asked);
   const [only, ...others] = patterns.prefixes;
   if (only !== undefined && others.length + patterns.ids.length === 0) return { prefix: only };
   return { prefix: storedId(grant.tenant, asked), patterns };
-}
-
-/** The scope of a read that other nodes take part in. Throws ApiError forbidden while one may ignore its patterns. */
-export async function readableScope(grant: Grant, asked: string, { formats, config }: ApiRouteDeps): Promise<IdScope> {
-  const scope = narrowedScope(grant, asked);
-  if (scope.patterns === undefined || formats === undefined) return scope;
-  if ((await formats.commandFormat(performance.now() + config.requestTimeoutMs)) >= ROOM_FORMAT) return scope;
-  throw forbidden(grant, 'has several patterns or single ids. Until all nodes are upgraded, pass one of its prefixes as prefix');
 }
 
 function storedPrefix(grant: Grant, prefix: string): string {

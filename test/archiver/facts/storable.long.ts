@@ -72,7 +72,7 @@ test('searches and SQL have a cold chat of 0.3.0 and a new one, and reads are ex
   }
 });
 
-test('old rows wait for the last older node, and one that is erased meanwhile stays erased', async () => {
+test('old rows are filled, and one that is erased meanwhile stays erased', async () => {
   const { database, client } = await openTables();
   const backlog = new MemoryBacklog();
   backlog.create('c');
@@ -83,7 +83,6 @@ test('old rows wait for the last older node, and one that is erased meanwhile st
   await writeBatch(client, [{ ...sliceOf(backlog, 'c'), messages }]);
   await client.query('UPDATE messages SET parts = NULL');
   const options = { backlog, log: new KeptLog(), config: { migrateOnBoot: true } };
-  assert.equal(await new Backfill({ ...options, hasOlderNodes: () => true }).step(client), false);
 
   const erasure = { kind: 'messages', context: 'c', from: 7, upto: 7, incarnation: 0 } as const;
   const overtaken: Queryable = {
