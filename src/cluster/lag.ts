@@ -132,7 +132,7 @@ export class LagJudge {
 
   get #hasSlowDisk(): boolean {
     if (this.#cause === 'disk') return true;
-    const syncs = this.#samples.slice(-SAMPLES).map(({ disk }) => disk ?? 0);
+    const syncs = this.#samples.slice(-SAMPLES).map((sample) => delayBy('disk', sample));
     if ((syncs.at(-1) ?? 0) > HANG_MS) return true;
     return syncs.filter((ms) => ms > SLOW_DISK_MS).length >= LATE_SAMPLES_MIN;
   }
@@ -230,12 +230,17 @@ function lateCause(sample: Sample, peers: readonly Delays[], msMin: number): Lag
   // A starting node is busy, and has no leaders to lose.
   if (sample.link === null) return null;
   const isLate = (cause: LagCause): boolean => {
-    const ms = Math.min(sample[cause] ?? 0, UNKNOWN_MS);
-    // The event loop delays the end of a sync and the answer of a peer too.
-    if (ms <= msMin || (cause !== 'cpu' && ms <= FACTOR * sample.cpu)) return false;
+    const ms = delayBy(cause, sample);
+    if (ms <= msMin) return false;
     return 2 * peers.filter((peer) => ms > FACTOR * peer[cause]).length > peers.length;
   };
   return LAG_CAUSES.find(isLate) ?? null;
+}
+
+/** A busy event loop also delays the end of a sync and a peer's answer. That is not their fault. */
+function delayBy(cause: LagCause, sample: Sample): number {
+  const ms = Math.min(sample[cause] ?? 0, UNKNOWN_MS);
+  return cause === 'cpu' || ms > FACTOR * sample.cpu ? ms : 0;
 }
 
 function commonest(causes: readonly LagCause[]): LagCause | null {

@@ -29,6 +29,27 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/raft/host-loop.test.ts',
     test: 'votes are sent only after they are durable',
   },
+  'fixed-election-timeout': {
+    source: 'raft/raft.ts',
+    from: '2 ** failedElections',
+    to: '1',
+    file: 'test/raft/sim/slow-parts.test.ts',
+    test: 'leaders leave a slow disk, which still elects one after a crash',
+  },
+  'lag-without-peers': {
+    source: 'src/cluster/lag.ts',
+    from: 'ms > FACTOR * peer[cause]',
+    to: 'peer',
+    file: 'test/raft/sim/slow-parts.test.ts',
+    test: 'equally slow disks make no node lag, and elect a leader after a crash',
+  },
+  'fixed-quiet-time': {
+    source: 'src/cluster/lag.ts',
+    from: '2 * this.#quietMs',
+    to: 'this.#quietMs',
+    file: 'test/cluster/lag.test.ts',
+    test: 'the quiet time grows with each relapse, up to a bound, and shrinks after a long calm',
+  },
   'stale-load': {
     source: 'src/replication/machine.ts',
     from: 'this.loader.outdate(write.context);',

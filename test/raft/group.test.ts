@@ -294,3 +294,61 @@ for (const [what, id, run] of broken) {
     assert.throws(run, (error) => error instanceof InvariantError && error.invariant === id);
   });
 }
+
+/** Ticks until the replica's role changes. */
+function ticksInRole(raft: Raft, eachTick = (): void => {}): number {
+  const { role } = raft;
+  let ticks = 0;
+  for (; raft.role === role; ticks++) {
+    raft.tick();
+    eachTick();
+  }
+  return ticks;
+}
+
+test('a follower and a leader bear silence for longer than an election takes', () => {
+  const follower = open(new Disk(conf), { silenceTicks: 30 });
+  follower.step(message(MessageType.heartbeat, 2, 1));
+  assert.equal(ticksInRole(follower), 30);
+  assert.equal(ticksInRole(open(new Disk(conf), { silenceTicks: 30 })), 10, 'without a leader');
+
+  const disk = new Disk(conf);
+  const raft = open(disk, { silenceTicks: 30 });
+  elect(raft, disk);
+  const { term } = raft;
+  const disturb = (): void => void (raft.isLeader && raft.step(message(MessageType.vote, 3, term + 1, { index: 9, logTerm: term })));
+  assert.equal(ticksInRole(raft, disturb), 60, 'its votes count for the first check, and its lease holds throughout');
+});
+
+/** Lets replica 1 win a pre-vote. Its own vote is durable after `syncTicks`; no other arrives. Returns the ticks until it gives up. */
+function failElection(raft: Raft, disk: Disk, syncTicks = 0): number {
+  raft.campaign();
+  for (const from of [2, 3]) raft.step(message(MessageType.preVoteResponse, from, raft.term + 1));
+  const ready = raft.ready();
+  for (let tick = 0; tick < syncTicks; tick++) raft.tick();
+  persist(disk, ready);
+  if (ready.persist !== null) raft.persisted(ready.persist);
+  return ticksInRole(raft);
+}
+
+test('the election timeout doubles with each failed election, until a leader is known', () => {
+  const disk = new Disk(conf);
+  const raft = open(disk);
+  assert.deepEqual(Array.from({ length: 6 }, () => failElection(raft, disk)), [10, 20, 40, 80, 160, 160]);
+  raft.step(message(MessageType.heartbeat, 2, raft.term));
+  assert.equal(ticksInRole(raft), 10);
+  assert.equal(failElection(raft, disk), 10);
+});
+
+test("a candidate on a slow disk waits for two more syncs of a voter's", () => {
+  const disk = new Disk(conf);
+  assert.equal(failElection(open(disk), disk, 30), 10 + 2 * 30);
+});
+
+test('a leader knows whether it got its term by a transfer', () => {
+  assert.equal(leader().leadsByTransfer, false);
+  const raft = open(new Disk(conf));
+  raft.step(message(MessageType.timeoutNow, 2, 0));
+  for (const from of [2, 3]) raft.step(message(MessageType.voteResponse, from, 1));
+  assert.equal(raft.leadsByTransfer, true);
+});

@@ -83,6 +83,7 @@ test('a write pauses after three redirects, or one to the same node, until a lea
 });
 
 const LEADER = {
+  lags: {} as Record<string, 'disk' | 'link'>,
   leader: 1,
   serves: true,
   isLow: false,
@@ -117,6 +118,7 @@ function onHost(change: Partial<typeof LEADER> = {}) {
     timeoutMs: 60_000,
     isReadOnly: () => state.isLow,
     placement: () => ({ formats: { command: state.format }, groups: [{ replicas: all }] }),
+    lagOf: (node) => state.lags[node] ?? null,
     screen: () => state.screened,
     now: () => 77,
   });
@@ -189,6 +191,19 @@ test('pending writes hold at most 256 MiB, and an ended one frees its bytes', as
 test('other hosts are asked in order: linked ones first, and new replicas last', () => {
   assert.deepEqual(onHost().router.hostsOf(0), ['c', 'd', 'new']);
   assert.deepEqual(onHost({ down: 'c' }).router.hostsOf(0), ['d', 'new', 'c']);
+});
+
+test('hosts that lag are asked after the sound ones, of which the leader is the first', () => {
+  assert.deepEqual(onHost({ lags: { c: 'link' } }).router.hostsOf(0), ['d', 'new', 'c']);
+  assert.deepEqual(onHost({ leader: 4 }).router.hostsOf(0), ['d', 'c', 'new']);
+});
+
+test('a node whose disk lags reads elsewhere, as long as a sound host is linked', () => {
+  const readsHere = (change: Partial<typeof LEADER>) => onHost(change).router.readsHere(0);
+  assert.equal(readsHere({ lags: { b: 'disk' } }), false);
+  assert.equal(readsHere({ lags: { b: 'link' } }), true);
+  assert.equal(readsHere({ lags: { b: 'disk', c: 'link', new: 'disk' }, down: 'd' }), true);
+  assert.equal(readsHere({ serves: false }), false);
 });
 
 test('a leader is busy while it owes many answers, not counting those for chunks', async () => {

@@ -28,14 +28,14 @@ function append(rows: MemoryRows, count: number, parts = '[]'): void {
 }
 
 /** An exporter over `rows`, which remembers how each slice was asked for. */
-function exporter(rows: () => MemoryRows, isHere = true) {
+function exporter(rows: () => MemoryRows, isHere: boolean | (() => boolean) = true) {
   const asked: { query: SliceQuery; consistency: Freshness }[] = [];
   const readSlice = async (id: string, verb: ReadVerb, consistency: Freshness) => {
     assert.ok(verb.verb === 'slice');
     asked.push({ query: verb.query, consistency });
     return { ...read(rows(), id, verb, { fetched: new ArchivePages(), cache: new RenderCache() }), appliedIndex: null };
   };
-  const access = { reads: { read: readSlice, readsHere: () => isHere }, attachments: { inline: () => assert.fail('no message has a file') } };
+  const access = { reads: { read: readSlice, readsHere: () => (typeof isHere === 'function' ? isHere() : isHere) }, attachments: { inline: () => assert.fail('no message has a file') } };
   return { asked, exporter: { open: (id: string, query: ExportQuery, consistency: Consistency) => openExport(access, id, query, consistency) } };
 }
 
@@ -55,6 +55,13 @@ test('an export is every message once, in slices of bounded size', async () => {
   assert.equal(asked.length, 4);
   const large = contextOf(40, `[{"type":"text","text":"${'x'.repeat(50_000)}"}]`);
   for await (const slice of (await exporter(() => large).exporter.open('c', WHOLE, 'linearizable')).slices) assert.ok(slice.length < 300_000);
+});
+
+test('a slice that another node has answered is not continued from the replica here', async () => {
+  const rows = contextOf(300);
+  const recovering: ReturnType<typeof exporter> = exporter(() => rows, () => recovering.asked.length > 0);
+  await seqs((await recovering.exporter.open('c', WHOLE, 'linearizable')).slices);
+  assert.deepEqual(recovering.asked.map(({ consistency }) => consistency), ['linearizable', 'linearizable']);
 });
 
 test('ranges: from, to, after a version, empty, beyond the end', async () => {

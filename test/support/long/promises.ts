@@ -7,6 +7,7 @@ export const PROMISES: Readonly<Record<string, string>> = {
   'acknowledged writes survive the loss of a node, and of all power': 'torture/short-round',
   'a node that returns catches up': 'cluster/cluster',
   'other nodes lead while a node or its disk hangs': 'replication/stall',
+  'slow disks are no outage, and no call waits for a lagging one': 'cluster/slow-disks',
   'a node with a new address connects to the others': 'transport/links',
   'leaders leave two nodes that cannot reach each other': 'cluster/routine',
   'a node exits when a write to disk fails': 'replication/stall',
