@@ -27,7 +27,7 @@ interface ClusterApiOptions {
   readonly self: NodeId;
   readonly host: RaftHost;
   readonly network: PeerNetwork;
-  readonly router: Pick<Router, 'barrier'>;
+  readonly router: Pick<Router, 'barrier' | 'readsHere'>;
   /** Rejects with ApiError while this node serves no requests. */
   readonly commandFormat: () => number | Promise<number>;
   readonly view: TopologyView;
@@ -155,7 +155,7 @@ export class ClusterApi {
     const at = Math.round(now());
     await membership.propose({ type: 'backup', at, error });
     // So that this node shows the record at once. It is committed either way.
-    await router.barrier(TOPOLOGY_GROUP).catch(() => false);
+    if (router.readsHere(TOPOLOGY_GROUP)) await router.barrier(TOPOLOGY_GROUP).catch(() => false);
     return at;
   }
 

@@ -33,7 +33,7 @@ type Chunk = Awaited<ReturnType<SnapshotSender['answer']>>;
 interface GroupBackupsOptions extends Pick<CopySource, 'cold' | 'images'> {
   readonly storage: Pick<Storage, 'isPurgeHeldUp'>;
   readonly sender: SnapshotSender;
-  readonly router: Pick<Router, 'hosts' | 'barrier'>;
+  readonly router: Pick<Router, 'hosts' | 'readsHere' | 'barrier'>;
   readonly appliedIndex: (group: GroupId) => number;
   /** host:port of the other nodes with a replica of the group, best first. */
   readonly addresses: (group: GroupId) => readonly string[];
@@ -57,7 +57,8 @@ export class GroupBackups {
   /** Throws ApiError. A stream that fails later ends without END. */
   async open(group: GroupId, client: ClientName, choice: ArchiveChoice = 'unstated'): Promise<Readable> {
     if (group >= GROUP_COUNT) throw new ApiError('not_found', `There is no group ${group} with contexts: their numbers are 0 to ${GROUP_COUNT - 1}.`);
-    return (await this.#openHere(group, client, choice)) ?? this.#relay(group, choice);
+    const body = this.#options.router.readsHere(group) ? await this.#openHere(group, client, choice) : null;
+    return body ?? this.#relay(group, choice);
   }
 
   close(): Promise<void> {

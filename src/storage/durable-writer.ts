@@ -88,16 +88,19 @@ export class DurableWriter {
     this.wake();
   }
 
-  /** `submit` as a promise. */
+  /** `submit` as a promise, for all jobs but Raft's. */
   run(encode: Job['encode']): Promise<void> {
-    return new Promise((resolve, reject) => this.submit(encode, (error) => (error === null ? resolve() : reject(error))));
+    return new Promise((resolve, reject) => {
+      this.urgent.push({ bytes: 0, encode, done: (error) => (error === null ? resolve() : reject(error)) });
+      this.wakeAfterRaft();
+    });
   }
 
   /** Bulk jobs (snapshot rows, deletions) are ordered among themselves and yield to urgent ones. */
   runBulk(bytes: number, encode: Job['encode']): Promise<void> {
     return new Promise((resolve, reject) => {
       this.bulk.push({ bytes, encode, done: (error) => (error === null ? resolve() : reject(error)) });
-      this.wake();
+      this.wakeAfterRaft();
     });
   }
 
@@ -115,6 +118,13 @@ export class DurableWriter {
   private wake(): void {
     if (this.failed !== null) setImmediate(() => this.refuse());
     else if (this.inFlight === null) this.start();
+  }
+
+  /** Raft submits its next write at the end of the turn. Behind a batch that began earlier, it would wait for one more sync. */
+  private wakeAfterRaft(): void {
+    setImmediate(() => {
+      if (this.urgent.length + this.bulk.length > 0) this.wake();
+    });
   }
 
   private start(): void {
@@ -157,9 +167,7 @@ export class DurableWriter {
     this.inFlight = [];
     for (const job of jobs) job.done(null);
     this.inFlight = null;
-    // Raft submits its next write at the end of this turn. Behind a batch that began now, it would wait for one more sync.
-    if (this.urgent.length > 0) setImmediate(() => this.urgent.length > 0 && this.wake());
-    else if (this.bulk.length > 0) this.start();
+    if (this.urgent.length + this.bulk.length > 0) this.wakeAfterRaft();
     else this.announceIdle();
   }
 

@@ -1,8 +1,10 @@
 /** Three real nodes whose disks become slow, hang and recover. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { said } from '../access/setup.ts';
+import { CALLS, fill, namesContext, send } from '../access/calls.ts';
+import { said, type Ask } from '../access/setup.ts';
 import { buildFaultyDisk } from '../support/machine/faulty-disk.ts';
+import { startModel } from '../support/model/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
@@ -18,7 +20,19 @@ const RETURN_MS = 120_000;
 /** Longer than the tests that follow, so that a call which waits for this disk fails. */
 const HANG_MS = '3600000';
 
-const cluster = await ClusterProcesses.create(3, { FASTPACA_UPSTREAM_URL: 'echo' });
+/** They change the cluster, or need every replica. */
+const OMITTED_CALLS = [
+  'removeNode',
+  'adoptArchive',
+  'detachArchive',
+  'drainNode',
+  'transferGroup',
+  'eraseTenant',
+];
+
+const cluster = await ClusterProcesses.create(3, {
+  FASTPACA_UPSTREAM_URL: (await startModel()).url,
+});
 after(async () => {
   await slow.kill('SIGKILL');
   await cluster.stop();
@@ -64,7 +78,7 @@ test('on slow disks everywhere, appends succeed at every node', async () => {
   let round = 0;
   await until('all disks to count as slow', async () => {
     const appends = cluster.nodes.map((node) => append(node, `${node.name}-${round++}`));
-    assert.deepEqual(await Promise.all(appends), [200, 200, 200]);
+    assert.deepEqual(await Promise.all(appends), [201, 201, 201]);
     return (await states()) === 'slow,slow,slow';
   });
   for (const node of cluster.nodes) await disk.say(node, '');
@@ -84,15 +98,15 @@ test('leaders leave one slow disk, and return after it has recovered', async () 
   assert.ok((await transfers()) > before + 40);
 });
 
-test('a node whose disk hangs serves every kind of call from its peers', async (t) => {
+test('a node whose disk hangs serves current data from its peers', async (t) => {
   await append(sound, 'chat');
   const earlier = await StreamClient.open(streamUrl(slow.url, 'chat', '?cursor=0'));
   t.after(() => earlier.close());
   const { cursor } = (await call(`${slow.url}/v1/changes`)).json;
   await slowDown(HANG_MS);
 
-  assert.equal(await append(slow, 'chat'), 200);
-  assert.equal(await append(sound, 'created-later'), 200);
+  assert.equal(await append(slow, 'chat'), 201);
+  assert.equal(await append(sound, 'created-later'), 201);
   const read = async (path: string): Promise<string> => {
     const answer = await fetch(`${slow.url}/v1${path}`);
     const text = await answer.text();
@@ -100,12 +114,11 @@ test('a node whose disk hangs serves every kind of call from its peers', async (
     return text;
   };
   assert.match(await read('/contexts/chat/messages'), /"seq":2/);
-  assert.match(await read('/contexts/chat/export'), /"seq":2/);
   assert.match(await read('/contexts/created-later/context'), /Hello/);
   assert.match(await read('/contexts'), /created-later/);
   assert.match(await read(`/changes?cursor=${String(cursor)}`), /created-later/);
   for (const place of ['contexts/asked', 'apps/shop']) {
-    const body = { model: 'echo', messages: [{ role: 'user', content: 'Hi' }] };
+    const body = { model: 'gpt-4o', messages: [{ role: 'user', content: 'Hi' }] };
     const answer = await call(`${slow.url}/v1/${place}/chat/completions`, 'POST', body);
     assert.equal(answer.status, 200, answer.text);
   }
@@ -115,4 +128,18 @@ test('a node whose disk hangs serves every kind of call from its peers', async (
   const resumed = await StreamClient.open(streamUrl(slow.url, 'chat', '?cursor=0'));
   t.after(() => resumed.close());
   await until('both messages', () => resumed.of('message').length === 2);
+});
+
+test('no other kind of call waits for that disk', async () => {
+  const ask: Ask = (method, path, body, headers) =>
+    call(`${slow.url}/v1${path}`, method, body, { ...headers });
+  const failures: string[] = [];
+  for (const [i, example] of CALLS.entries()) {
+    if (OMITTED_CALLS.includes(example.name)) continue;
+    const id = `call-${i}`;
+    if (namesContext(example)) await fill(ask, id);
+    const { status, text } = await send(ask, example, id);
+    if (status !== example.status) failures.push(`${example.name}: ${status} ${text}`);
+  }
+  assert.deepEqual(failures, []);
 });

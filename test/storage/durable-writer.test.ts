@@ -88,7 +88,7 @@ test('a batch has urgent jobs first, and 256 KiB of bulk work beside them or 1 M
   const batches: string[] = [];
   const note = (kind: string) => (): void =>
     void (batches[writes.length] = (batches[writes.length] ?? '') + kind);
-  void writer.run(note('u'));
+  writer.submit(note('u'), () => undefined);
   for (let job = 0; job < 11; job++) void writer.runBulk(128 * 1024, note('b'));
   void writer.run(note('u'));
   let isDrained = false;
@@ -108,13 +108,19 @@ test('jobs that callbacks submit share the next batch', async () => {
   assert.deepEqual([writes.length, done], [2, 2]);
 });
 
-test("Raft's next write, which comes at the end of the turn, shares the batch of a waiting job", async () => {
+test("other jobs share a batch with Raft's next write, which comes at the end of the turn", async () => {
   const { writer, writes } = openWriter();
-  let done = 0;
-  writer.submit(putRow, () => setImmediate(() => writer.submit(putRow, () => done++)));
-  writer.submit(putRow, () => done++);
+  const ignore = (): void => undefined;
+  writer.submit(putRow, () => {
+    setImmediate(() => writer.submit(putRow, ignore));
+    queueMicrotask(() => void writer.run(putRow));
+    queueMicrotask(() => void writer.runBulk(1, putRow));
+  });
+  void writer.run(putRow);
+  await turn();
   for (const write of writes) await end(write);
-  assert.deepEqual([writes.length, done], [2, 2]);
+  await writer.drained();
+  assert.equal(writes.length, 2);
 });
 
 test('after its end or a throwing encoder, the writer refuses jobs, never inside the call', async () => {
@@ -133,6 +139,6 @@ test('after its end or a throwing encoder, the writer refuses jobs, never inside
 
 test('a batch waits until the throttle admits its bytes', () => {
   const { writer, writes, admitted } = openWriter({ isBehind: true });
-  void writer.run(putRow);
+  new Promise((resolve) => writer.submit(putRow, resolve));
   assert.deepEqual([writes.length, admitted], [0, [2]]);
 });
