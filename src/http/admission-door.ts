@@ -12,6 +12,8 @@
 
 /** Fewer than the connections that a turn accepts (listen.ts), or calls would queue in the kernel. */
 export const WEIGHT_PER_TURN = 8;
+/** Includes dropped calls. Far more than a turn starts, or refusals would lag behind an overload. */
+export const REFUSALS_PER_TURN = 128;
 /** Below the time after which released clients send a call again. */
 export const LATE_MS = 500;
 export const BURST_MS = 5000;
@@ -83,14 +85,18 @@ class Lane {
     return waiter;
   }
 
-  refuseLate(now: number): void {
+  /** Returns the number of refused calls. */
+  refuseLate(now: number, countMax: number): number {
+    let count = 0;
     for (const waiter of this.#refusable) {
-      if (now - waiter.since < LATE_MS) return;
+      if (now - waiter.since < LATE_MS) break;
       this.#noteLate(waiter.since, now);
-      if (!this.#wasOverload) return;
+      if (!this.#wasOverload || count === countMax) break;
       this.#remove(waiter);
       waiter.call.refuse();
+      count++;
     }
+    return count;
   }
 
   #noteLate(since: number, now: number): void {
@@ -124,6 +130,7 @@ export class Door {
   /** The next in turn first. */
   readonly #lanes = new Map<string, Lane>();
   #weightLeft = WEIGHT_PER_TURN;
+  #refusalsLeft = REFUSALS_PER_TURN;
   #isTurnOpen = false;
   #isPolling = false;
 
@@ -159,9 +166,12 @@ export class Door {
     this.#weightLeft = WEIGHT_PER_TURN;
     if (!this.#hasWaiters) return;
     const now = this.#loop.now();
-    for (const lane of this.#lanes.values()) lane.refuseLate(now);
+    this.#refusalsLeft = REFUSALS_PER_TURN;
+    for (const lane of this.#lanes.values()) {
+      this.#refusalsLeft -= lane.refuseLate(now, this.#refusalsLeft);
+    }
     this.#startWaiters(now);
-    if (this.#weightLeft < WEIGHT_PER_TURN) this.#openTurn();
+    if (this.#weightLeft < WEIGHT_PER_TURN || this.#refusalsLeft <= 0) this.#openTurn();
     else if (this.#hasWaiters) this.#poll();
   };
 
@@ -182,6 +192,7 @@ export class Door {
       if (waiter === null) continue;
       moveToEnd(this.#lanes, name);
       if (!waiter.call.hasLeft()) this.#start(waiter.call, now - waiter.since);
+      else if (--this.#refusalsLeft <= 0) return;
     }
   }
 }

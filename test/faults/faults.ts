@@ -444,7 +444,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'never-shed': {
     source: 'src/http/admission-door.ts',
-    from: 'lane.refuseLate(now);',
+    from: 'this.#refusalsLeft -= lane.refuseLate(now, this.#refusalsLeft);',
     to: 'void lane;',
     file: 'test/http/overload/peak.test.ts',
     test: 'a peak is served in short turns and with few retries, and ends with its load',

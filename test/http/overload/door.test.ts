@@ -5,6 +5,7 @@ import {
   BURST_MS,
   Door,
   LATE_MS,
+  REFUSALS_PER_TURN,
   WEIGHT_PER_TURN,
   type Arrival,
 } from '../../../src/http/admission-door.ts';
@@ -89,7 +90,9 @@ test('a short lull does not end an overload', () => {
   started.length = 0;
   send(2000);
   run(2000);
-  assert.ok(Math.max(...waitsOf('batch')) < LATE_MS);
+  // Calls still start in the turns that refuse the rest, or a large crowd would stop all service.
+  const refusingMs = (2000 / REFUSALS_PER_TURN) * WEIGHT_PER_TURN;
+  assert.ok(Math.max(...waitsOf('batch')) < LATE_MS + refusingMs);
 });
 
 test('two seconds after an overload, a burst is served whole again', () => {
@@ -159,4 +162,25 @@ test('a waiting call is dropped if its caller has left', () => {
   send(1);
   run(200);
   assert.equal(started.length, WEIGHT_PER_TURN + 1);
+});
+
+test('a turn refuses a bounded number of calls, of all lanes together', () => {
+  const { loop, send, refused } = startNode();
+  for (const lane of ['a', 'b']) send(2 * REFUSALS_PER_TURN, { lane, isHeld: () => true });
+  loop.spend(BURST_MS);
+  for (let turns = 1; turns <= 4; turns++) {
+    loop.turn();
+    assert.equal(refused.length, turns * REFUSALS_PER_TURN);
+  }
+});
+
+test('a turn drops a bounded number of calls whose callers have left', () => {
+  const { loop, send } = startNode();
+  let dropped = 0;
+  send(WEIGHT_PER_TURN);
+  send(3 * REFUSALS_PER_TURN, { hasLeft: () => ++dropped > 0 });
+  for (let turns = 1; turns <= 3; turns++) {
+    loop.turn();
+    assert.equal(dropped, turns * REFUSALS_PER_TURN);
+  }
 });
