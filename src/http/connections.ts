@@ -12,6 +12,8 @@ import type { Config } from '../config/config.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { answerClientError, answerEarly } from './error-answers.ts';
 import { networkOf } from './client-network.ts';
+import { paceHandshakes } from './handshakes.ts';
+import { ReadLimit } from './read-limit.ts';
 
 /** A closing server waits this long for a request on a connection that is new, or that it has just seen in use. */
 const SILENT_MS = 250;
@@ -20,6 +22,8 @@ const CLOSING_POLL_MS = 20;
 const EMPTY_LINE_BYTES = 2;
 /** Checks for overdue requests within one `headersTimeout`. */
 const CHECKS_PER_TIMEOUT = 10;
+/** Overdue requests that one turn of the event loop answers. */
+export const OVERDUE_PER_TURN = 128;
 /** Pipelined requests that may wait on a connection. It is closed after the last of them. */
 const WAITING_MAX = 32;
 /** Requests beyond those are dropped, up to this number (64 KiB of the shortest); then the client is disconnected. */
@@ -89,6 +93,7 @@ export class Connections {
   private readonly bySocket = new WeakMap<Socket, Connection>();
   /** TLS only: finds the connection of a TLS socket, which shares only the client's address with its TCP socket. */
   private readonly byAddress = new Map<string, Connection>();
+  private readonly reads = new ReadLimit(() => this.httpSockets());
 
   constructor(options: ConnectionsOptions = { placesMax: Number.POSITIVE_INFINITY }) {
     this.options = options;
@@ -100,12 +105,15 @@ export class Connections {
     // Node.js calls this too. Its own rule drops requests that are still unread, and the end of a large answer.
     server.closeIdleConnections = () => this.closeIdle();
     const isTls = 'setSecureContext' in server;
+    if (isTls) paceHandshakes(server);
     server.on('connection', (tcp: Socket) => {
       this.accept(tcp, isTls);
       this.scheduleOverdueCheck(server);
     });
     if (isTls) server.on('secureConnection', (socket: Socket) => this.secure(socket));
-    server.on('checkExpectation', (_request, response) => {
+    server.on('clientError', (_error, socket: Socket) => this.reads.count(socket));
+    server.on('checkExpectation', (request, response) => {
+      this.reads.count(request.socket);
       this.refuse(response, 417, new ApiError('invalid_request', 'The only supported expectation is 100-continue.', { path: 'Expect' }));
     });
     return server;
@@ -116,13 +124,16 @@ export class Connections {
     return (request, response) => {
       const connection = this.bySocket.get(request.socket);
       if (connection === undefined) return handler(request, response);
+      this.reads.count(request.socket);
       if (connection.dropped > 0 || connection.waiting >= WAITING_MAX) return drop(connection);
       connection.response = response;
       // The time that the connection was silent before does not count against the body.
       connection.receivingSinceMs = null;
       connection.sparedUntilMs = 0;
+      const bytesWithHeaders = connection.socket.bytesRead;
       request.on('end', () => {
         connection.bytesBefore = connection.socket.bytesRead;
+        if (connection.bytesBefore > bytesWithHeaders) this.reads.count(connection.socket);
         connection.receivingSinceMs = null;
       });
       this.touch(connection);
@@ -152,6 +163,8 @@ export class Connections {
     if (!isWritten(connection.response) || !this.mayEnter(connection, request)) return false;
     connection.isUpgraded = true;
     this.upgraded++;
+    this.reads.count(request.socket);
+    this.reads.forget(request.socket);
     return true;
   }
 
@@ -202,22 +215,31 @@ export class Connections {
     for (const { socket } of this.all) socket.destroy();
   }
 
+  /** Leaves out upgraded connections, because the links of other nodes must never be paused. */
+  private *httpSockets(): Iterable<Socket> {
+    for (const { socket, bytesBefore, isUpgraded } of this.all) if (!isUpgraded && bytesBefore !== null) yield socket;
+  }
+
   private closeUnused(): void {
     const nowMs = performance.now();
     for (const connection of this.all) {
+      if (this.reads.isWaiting(connection.socket)) continue;
       if (!isInUse(connection) && connection.sparedUntilMs < nowMs) connection.socket.destroy();
     }
     this.closeIdle();
   }
 
   /** Node.js enforces the timeouts of a server only if that server listens itself, and `Listener` listens for this one. */
-  private scheduleOverdueCheck(server: Server): void {
+  private scheduleOverdueCheck(server: Server, afterMs = server.headersTimeout / CHECKS_PER_TIMEOUT): void {
     this.overdueTimer ??= setTimeout(() => {
       this.overdueTimer = null;
       const nowMs = performance.now();
-      for (const connection of this.all) endIfOverdue(connection, server, nowMs);
+      let ended = 0;
+      for (const connection of this.all) {
+        if (endIfOverdue(connection, server, nowMs) && ++ended === OVERDUE_PER_TURN) return this.scheduleOverdueCheck(server, 0);
+      }
       if (this.all.size > 0) this.scheduleOverdueCheck(server);
-    }, server.headersTimeout / CHECKS_PER_TIMEOUT).unref();
+    }, afterMs).unref();
   }
 
   private accept(tcp: Socket, isTls: boolean): void {
@@ -228,10 +250,11 @@ export class Connections {
     const address = isTls ? addressOf(tcp) : null;
     this.all.add(connection);
     this.clients.set(client, ofClient.add(connection));
-    if (address === null) this.bySocket.set(tcp, connection);
+    if (address === null) this.carryHttp(tcp, connection);
     else this.byAddress.set(address, connection);
     tcp.once('close', () => {
       this.forget(connection);
+      this.reads.forget(connection.socket);
       if (ofClient.size === 0 && this.clients.get(client) === ofClient) this.clients.delete(client);
       if (connection.isUpgraded) this.upgraded--;
       // The client may have reconnected from the same port.
@@ -256,7 +279,13 @@ export class Connections {
     connection.socket = socket;
     connection.sparedUntilMs = performance.now() + SILENT_MS;
     connection.bytesBefore = socket.bytesRead;
+    connection.receivingSinceMs = null;
+    this.carryHttp(socket, connection);
+  }
+
+  private carryHttp(socket: Socket, connection: Connection): void {
     this.bySocket.set(socket, connection);
+    socket.on('end', () => this.reads.count(socket));
   }
 
   /** A guest may stay if there is a place. */
@@ -315,19 +344,22 @@ function drop(connection: Connection): void {
   if (++connection.dropped > DROPPED_MAX) connection.socket.destroy();
 }
 
-/** Answers 408 to a request that has not arrived in time. */
-function endIfOverdue(connection: Connection, server: Server, nowMs: number): void {
+/** Answers 408 to a request that has not arrived in time. Returns whether it ended the connection. */
+function endIfOverdue(connection: Connection, server: Server, nowMs: number): boolean {
   const timeoutMs = receiveTimeout(connection, server);
-  if (timeoutMs === null) return;
+  if (timeoutMs === null) return false;
   connection.receivingSinceMs ??= nowMs;
-  if (nowMs - connection.receivingSinceMs >= timeoutMs) answerClientError({ code: 'ERR_HTTP_REQUEST_TIMEOUT' }, connection.socket);
+  if (nowMs - connection.receivingSinceMs < timeoutMs) return false;
+  // During the TLS handshake no answer can be read.
+  if (connection.bytesBefore === null) connection.socket.destroy();
+  else answerClientError({ code: 'ERR_HTTP_REQUEST_TIMEOUT' }, connection.socket);
+  return true;
 }
 
 /** The timeout for the part of a request that the client still owes; null if it owes none. */
 function receiveTimeout({ socket, bytesBefore, response, isUpgraded }: Connection, server: Server): number | null {
-  // The TLS handshake has a timeout of its own.
-  if (isUpgraded || bytesBefore === null) return null;
-  if (response === null) return server.headersTimeout;
+  if (isUpgraded) return null;
+  if (bytesBefore === null || response === null) return server.headersTimeout;
   if (!response.req.complete) return server.requestTimeout;
   // Until the answer is written, the request may be unread and missing from `bytesBefore`.
   const hasNextBegun = isWritten(response) && socket.bytesRead > bytesBefore + EMPTY_LINE_BYTES;

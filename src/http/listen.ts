@@ -8,6 +8,7 @@ import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { hasFewFiles } from './connections.ts';
+import { readAhead } from './read-ahead.ts';
 
 /** Each is an open file. */
 const LINUX_SOCKETS = hasFewFiles() ? 16 : 64;
@@ -15,10 +16,8 @@ const LINUX_SOCKETS = hasFewFiles() ? 16 : 64;
 const SOCKETS = process.platform === 'linux' ? LINUX_SOCKETS : 1;
 /** Connections that may wait for the next server. Further ones are closed. */
 const WAITING_MAX = 512;
-/** A waiting connection is read this far. Its end can be seen only behind its bytes. */
+/** A waiting connection is read this far. */
 const READ_AHEAD_BYTES = 256 * 1024;
-/** Tiny chunks cost far more memory than their bytes. */
-const READ_AHEAD_CHUNKS = 256;
 
 export class Listener {
   private readonly sockets: Server[] = [];
@@ -35,7 +34,7 @@ export class Listener {
     this.server = app.server;
     for (const [connection, endWait] of this.waiting) {
       endWait();
-      this.accept(connection);
+      if (!connection.destroyed) this.accept(connection);
     }
     while (this.sockets.length < SOCKETS) {
       const socket = createServer({ allowHalfOpen: true, noDelay: true, pauseOnConnect: true }, (connection) => this.accept(connection));
@@ -67,20 +66,12 @@ export class Listener {
 
   /** Drops the connection if its client leaves, so that the next server does not act on a request that was given up. */
   private keepWaiting(connection: Socket): void {
-    const chunks: Buffer[] = [];
-    const keep = (chunk: Buffer): void => {
-      chunks.push(chunk);
-      if (connection.bytesRead > READ_AHEAD_BYTES || chunks.length >= READ_AHEAD_CHUNKS) connection.pause();
-    };
-    const drop = (): void => {
-      this.waiting.delete(connection);
-      connection.destroy();
-    };
-    connection.on('data', keep).on('end', drop).on('error', drop).resume();
+    const endReading = readAhead(connection, READ_AHEAD_BYTES);
+    const forget = (): void => void this.waiting.delete(connection);
+    connection.once('close', forget);
     this.waiting.set(connection, () => {
-      this.waiting.delete(connection);
-      connection.pause().off('data', keep).off('end', drop).off('error', drop);
-      connection.unshift(Buffer.concat(chunks));
+      forget();
+      endReading();
     });
   }
 }
