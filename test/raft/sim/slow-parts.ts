@@ -30,6 +30,8 @@ interface Cluster {
 
 /** Leaders have left a lagging node by then. */
 const MOVE_MS = 20_000;
+/** Earlier faults have left the samples by then. */
+const FORGET_MS = 10_000;
 const COMMIT_MS = 30_000;
 const RETRY_MS = 200;
 
@@ -44,13 +46,16 @@ export function anySlowness(chance: Chance): Slowness {
 }
 
 export function runSlowness(slowness: Slowness, cluster: Cluster): void {
-  const { chance, network } = cluster.world;
+  const { chance, clock, network } = cluster.world;
   const nodes = [...cluster.world.nodes.values()];
   const leaders = (): (SimNode | undefined)[] =>
     cluster.world.groups.map((group) => leaderOf(cluster.world, group)?.node);
   const lagging = (): SimNode[] =>
     nodes.filter((node) => node.life?.lag.judge.lag?.state === 'lagging');
-  waitFor(cluster, 'no node lags', MOVE_MS, () => lagging().length === 0);
+  const runFor = (ms: number, check = (): void => {}): void => {
+    for (const until = clock.now + ms; clock.now < until; check()) cluster.tick();
+  };
+  runFor(FORGET_MS);
 
   const one = slowness.of === 'one' ? (chance.pick(leaders()) ?? nodes[0]) : undefined;
   if (slowness.part === 'disk') {
@@ -60,12 +65,10 @@ export function runSlowness(slowness: Slowness, cluster: Cluster): void {
     network.distant = one?.id ?? null;
   }
 
-  const settledAt = cluster.world.clock.now + MOVE_MS;
-  while (cluster.world.clock.now < settledAt) {
-    cluster.tick();
+  runFor(MOVE_MS, () => {
     const wronged = lagging().find((node) => node !== one);
     expect(wronged === undefined, `${wronged?.id} lags, although no node is faster`);
-  }
+  });
   expect(one === undefined || !leaders().includes(one), `the slow node ${one?.id} still leads`);
   commitEverywhere(cluster);
 
