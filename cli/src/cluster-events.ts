@@ -5,6 +5,7 @@ import type { components } from '../../sdk/src/client/api.ts';
 import type { Client } from '../../sdk/src/index.ts';
 import { parseDuration, parseLocalTime } from '../../src/base/time.ts';
 import { jobProblems, missingLines, summariesOf, type Jobs } from './diagnostics/jobs.ts';
+import { lagProblems } from './diagnostics/lag.ts';
 import { CliError, ExitCode } from './errors.ts';
 import { note, oneLine, style, table } from './terminal.ts';
 import { counted } from '../../src/base/amounts.ts';
@@ -82,11 +83,12 @@ export function healthLine({ nodes, groups, damaged, waiting }: Status, jobs: Jo
       const isDown = state === 'unreachable' || (state === 'draining' && version === null);
       if (isDown) return [`${id} is unreachable.`];
       if (reason?.startsWith('not ready')) return [`${id} is not ready.`];
-      return (disk?.state ?? 'ok') === 'ok' ? [] : [`The disk of ${id} is ${disk?.state}.`];
+      const lacksSpace = disk?.state === 'low' || disk?.state === 'full';
+      return lacksSpace ? [`The disk of ${id} is ${disk.state}.`] : [];
     }),
     ...(damaged.length === 0 ? [] : [`${counted(damaged.length, 'replica')} damaged.`]),
     ...(waiting.length === 0 ? [] : [`${counted(waiting.length, 'change')} blocked.`]),
-    ...jobProblems(jobs).map(({ text, remedy }) => `${text} ${remedy}`),
+    ...[...lagProblems(nodes), ...jobProblems(jobs)].map(({ text, remedy }) => `${text} ${remedy}`),
   ];
   if (problems.length > 0) {
     return style(leaderless > 0 ? 'red' : 'yellow', oneLine(problems.join(' ')));

@@ -5,6 +5,7 @@ import type { Call } from '../../../sdk/src/index.ts';
 import { adviceLines, eventLines, healthLine, jobLines, sinceOf, waitForDrain, type Status, type Story } from '../cluster-events.ts';
 import { connect, isJson, printResult } from '../connection.ts';
 import type { Jobs } from '../diagnostics/jobs.ts';
+import { isLagging, recoveries, stateText } from '../diagnostics/lag.ts';
 import { passedOptions, passOptions, runServer } from '../server.ts';
 import { print, printJson, style, table } from '../terminal.ts';
 import { counted, bytesOf } from '../../../src/base/amounts.ts';
@@ -96,7 +97,7 @@ function renderStatus(status: Status, jobs: Jobs): string {
         { title: 'NODE', cell: (node) => node.id, style: () => 'bold' },
         { title: 'ADDRESS', cell: ({ address }) => address },
         { title: 'ZONE', cell: ({ zone }) => zone ?? '-' },
-        { title: 'STATE', cell: ({ state }) => state, style: ({ state }) => STATE_STYLES[state] ?? 'dim' },
+        { title: 'STATE', cell: stateText, style: (node) => (isLagging(node) ? 'yellow' : (STATE_STYLES[node.state] ?? 'dim')) },
         { title: 'GROUPS', cell: (node) => String(node.groups), align: 'right' },
         { title: 'LEADERS', cell: ({ leaders }) => String(leaders), align: 'right' },
         { title: 'HOT', cell: ({ contexts }) => contexts?.hot.toLocaleString('en') ?? '-', align: 'right' },
@@ -109,6 +110,7 @@ function renderStatus(status: Status, jobs: Jobs): string {
     ),
   ];
   for (const node of nodes) if (node.reason !== null) out.push('', `${node.id}: ${node.reason}`);
+  for (const { text, remedy } of recoveries(nodes)) out.push('', `${text} ${remedy}`);
   if (leaderless.length > 0) out.push('', `Without a leader: ${leaderless.slice(0, GROUPS_MAX).join(', ')}${leaderless.length > GROUPS_MAX ? ` and ${leaderless.length - GROUPS_MAX} more` : ''}`);
   if (damaged.length > 0) out.push('', 'Damaged replicas:', rowsTable(damaged));
   if (moves.length > 0) out.push('', 'Moves under way:', rowsTable(moves));

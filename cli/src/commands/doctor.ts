@@ -7,6 +7,7 @@ import type { Examined, Found } from '../broken-messages.ts';
 import type { Status } from '../cluster-events.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { askPatiently, jobProblems, meaningLines, missingLines, type Jobs } from '../diagnostics/jobs.ts';
+import { lagProblems } from '../diagnostics/lag.ts';
 import { limitProblems } from '../diagnostics/limits.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
@@ -36,10 +37,11 @@ export function doctor(program: Command): void {
 It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
-  with an operator's key, full disks, failing jobs, whether the upstream answers, which models it
-  lists, models without a price under a daily limit, why no summaries are written, and the state
-  of recall by meaning; without conversations, it checks only these
+  with an operator's key, full or slow disks, lagging nodes, failing jobs, whether the upstream
+  answers, which models it lists, models without a price under a daily limit, why no summaries are
+  written, and the state of recall by meaning; without conversations, it checks only these
 
+A node that lags by its link or processor is named, but does not fail the check.
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
     .action(async (ids: readonly string[], { all, fix }: { readonly all?: true; readonly fix?: true }) => {
@@ -94,7 +96,9 @@ It finds:
 }
 
 async function checkNodes(command: Command, session: Session, waiting: number | null): Promise<void> {
-  await checkDisks(command, session);
+  const status = await session.client.request<Status>({ path: '/cluster' });
+  checkDisks(command, status);
+  checkLag(command, status);
   await checkUpstream(command, session);
   await checkLimits(command, session);
   const jobs = await askPatiently(() => session.client.request<Jobs>({ path: '/cluster/jobs' }));
@@ -103,13 +107,20 @@ async function checkNodes(command: Command, session: Session, waiting: number | 
   explainSummaries(command, jobs, waiting);
 }
 
-async function checkDisks(command: Command, { client }: Session): Promise<void> {
-  const { nodes } = await client.request<Status>({ path: '/cluster' });
+function checkDisks(command: Command, { nodes }: Status): void {
   const say = isJson(command) ? note : print;
   for (const { id, disk } of nodes) {
     if (disk?.state !== 'low' && disk?.state !== 'full') continue;
     say(`The disk of ${id} is ${disk.state}, so it refuses new messages. Free space, or enlarge the disk.`);
     process.exitCode = ExitCode.refused;
+  }
+}
+
+/** Only a slow disk fails the check: a node may be distant or small on purpose. */
+function checkLag(command: Command, { nodes }: Status): void {
+  for (const { cause, text, remedy } of lagProblems(nodes)) {
+    (isJson(command) ? note : print)(`${text} ${remedy}`);
+    if (cause === 'disk') process.exitCode = ExitCode.refused;
   }
 }
 
