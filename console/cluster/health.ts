@@ -1,6 +1,7 @@
 /** Health of a cluster in sentences: causes and remedies, from the answer of GET /v1/cluster. docs/troubleshoot.md says more. */
 import type { components } from 'client/api.ts';
 import { jobProblems, type Jobs } from 'diagnostics/jobs.ts';
+import { lagProblems, recoveries } from 'diagnostics/lag.ts';
 import { bytesOf, counted } from '../../src/base/amounts.ts';
 
 export type Cluster = components['schemas']['Cluster'];
@@ -21,7 +22,7 @@ const WORDS = ['no', 'one', 'two', 'three', 'four', 'five'];
 
 /** The worst first; never empty. `jobs`: null while they are not known. */
 export function healthOf(cluster: Cluster, jobs: Jobs | null): readonly Finding[] {
-  const findings = [...leaderless(cluster), ...disks(cluster), ...unreachable(cluster), ...replicas(cluster), ...background(jobs), ...progress(cluster)];
+  const findings = [...leaderless(cluster), ...disks(cluster), ...unreachable(cluster), ...lagging(cluster), ...replicas(cluster), ...background(jobs), ...progress(cluster)];
   return findings.some(({ level }) => level === 'bad' || level === 'warn') ? findings : [sound(cluster), ...findings];
 }
 
@@ -48,7 +49,7 @@ function leaderless({ nodes, groups }: Cluster): Finding[] {
   const text = `${counted(without, 'group')} ${without === 1 ? 'has' : 'have'} no leader: ${without === 1 ? 'its' : 'their'} conversations cannot be read or written.`;
   // Else the remedy is to start those nodes.
   const isElecting = nodes.every(isUp);
-  return [{ level: 'bad', text, ...(isElecting ? { remedy: 'Groups elect a leader within a second. If this lasts, look for slow disks and for lines of type peer in the logs.' } : {}) }];
+  return [{ level: 'bad', text, ...(isElecting ? { remedy: 'Groups elect a leader within seconds, or later on slow disks. If this lasts, look for lines of type peer in the logs.' } : {}) }];
 }
 
 function disks({ nodes }: Cluster): Finding[] {
@@ -58,7 +59,6 @@ function disks({ nodes }: Cluster): Finding[] {
       case 'low':
         return [{ level: 'bad', text: `${id} has only ${bytesOf(disk.free_bytes)} of free disk space: it ${disk.state === 'full' ? 'stopped writing' : 'refuses new messages'}.`, remedy: 'Enlarge its volume, archive messages to Postgres, or erase conversations. It recovers by itself.' }];
       case 'slow':
-        return [{ level: 'warn', text: `The disk of ${id} is slow, so it gets no more groups to lead.`, remedy: 'Look for other users of the disk, used-up burst credits and failing hardware.' }];
       case 'ok':
       case undefined:
         return [];
@@ -80,6 +80,10 @@ function unreachable(cluster: Cluster): Finding[] {
   return [{ level: 'warn', text: `${LIST.format(down.map(({ id }) => id))} ${isOne ? 'is' : 'are'} unreachable${reason}${effect}.`, remedy }];
 }
 
+function lagging({ nodes }: Cluster): Finding[] {
+  return lagProblems(nodes).map(({ text, remedy }) => ({ level: 'warn', text, remedy }));
+}
+
 function replicas({ damaged, waiting }: Cluster): Finding[] {
   const hosts = [...new Set(damaged.map(({ node }) => node))];
   const lost: Finding[] = hosts.length === 0 ? [] : [{ level: 'warn', text: `${counted(damaged.length, 'replica')} on ${LIST.format(hosts)} ${damaged.length === 1 ? 'is' : 'are'} damaged and will be rebuilt from the others.`, remedy: 'Check the disk. The log has lines of type damage.' }];
@@ -96,6 +100,7 @@ function progress({ nodes, moves }: Cluster): Finding[] {
     if (state === 'draining') return [{ level: 'quiet', text: `${id} is being drained: ${counted(groups, 'replica')} left.` }];
     return state === 'drained' ? [{ level: 'quiet', text: `${id} is drained and can be removed.` }] : [];
   });
+  for (const recovery of recoveries(nodes)) out.push({ level: 'quiet', ...recovery });
   const joining = moves.filter(({ phase }) => phase === 'joining').length;
   if (joining > 0) out.push({ level: 'quiet', text: `${counted(joining, 'replica')} ${joining === 1 ? 'is' : 'are'} being copied to ${joining === 1 ? 'its' : 'their'} new node.` });
   const versions = [...new Set(nodes.flatMap(({ version }) => version ?? []))].sort();

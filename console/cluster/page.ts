@@ -10,6 +10,7 @@ import { JobTable } from './jobs.ts';
 import { chip, colorOf } from '../plot.ts';
 import { Confirm, numberColumn, numberOf, table, useLoaded, Waiting, type Column, type Html } from '../ui.ts';
 import type { Jobs } from 'diagnostics/jobs.ts';
+import { isLagging, stateText } from 'diagnostics/lag.ts';
 import { bytesOf } from '../../src/base/amounts.ts';
 
 /** An answer has 30 KB, so a cluster is watched closely only while something is wrong or moves. */
@@ -114,7 +115,7 @@ function Nodes({ cluster: { nodes, groups, coordinator }, story, reload }: { rea
     { title: 'Node', cell: (node) => html`<span>${chip(colorOf(nodes.indexOf(node)))} <strong>${node.id}</strong> <span class="quiet">${node.address}${node.id === coordinator ? ', coordinator' : ''}</span></span>` },
     { title: 'Zone', cell: ({ zone }) => zone ?? '–' },
     { title: 'Version', cell: ({ version }) => version ?? '–' },
-    { title: 'State', cell: ({ state, reason }) => html`<span class=${STATE_LEVELS[state]} title=${reason}>${state}</span>` },
+    { title: 'State', cell: (node) => html`<span class=${isLagging(node) ? 'warn' : STATE_LEVELS[node.state]} title=${node.reason}>${stateText(node)}</span>` },
     numberColumn('Leads', (node) => node.leaders),
     numberColumn('Replicas', (node) => node.groups),
     { title: 'Hot', kind: 'number', cell: ({ contexts }) => (contexts ? numberOf(contexts.hot) : '–') },

@@ -28,6 +28,13 @@ const FINDINGS: readonly (readonly [cluster: object, ...sentences: string[]])[] 
     'quiet: d is being drained: 2 replicas left.',
     'quiet: The nodes run versions 0.1.0 and 0.2.0. New formats are used once all run the latest.',
   ],
+  [
+    { ...HEALTHY, nodes: [node('a'), node('b', { lag: { state: 'lagging', cause: 'link' } }), node('c', { disk: { ...DISK, state: 'slow' }, lag: { state: 'lagging', cause: 'disk' } })] },
+    'warn: b lags because of a slow or missing link, not because of its disk.',
+    'warn: c lags because its disk is slow.',
+  ],
+  [{ ...HEALTHY, nodes: [node('a'), node('b'), node('c', { disk: { ...DISK, state: 'slow' }, lag: null })] }, 'warn: The disk of c is slow.'],
+  [{ ...HEALTHY, nodes: [node('a'), node('b'), node('c', { lag: { state: 'recovering', cause: 'disk' } })] }, 'good: All 2 groups have a leader and three replicas.', 'quiet: c no longer lags.'],
 ];
 
 // A drain needs three other nodes.
