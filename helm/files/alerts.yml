@@ -133,6 +133,17 @@ groups:
           description: Enlarge the volume, let conversations become cold in the archive, or erase old ones.
 
       # Slow or unstable.
+      - alert: FastpacaNodeLags
+        # The range also catches a node that lags on and off.
+        # A link that was already slow six hours ago counts as intended: the node is distant.
+        expr: |-
+          max_over_time(fastpaca_node_lagging{job="fastpaca"}[5m]) == 1
+          unless avg_over_time(fastpaca_node_lagging{job="fastpaca",cause="link"}[1h] offset 6h) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lags because of its {{ $labels.cause }}"
+          description: Other nodes lead its groups where that helps. If one of them fails, writes wait for this node.
       - alert: FastpacaSlowDisk
         expr: histogram_quantile(0.99, sum by (job, cluster, namespace, service, instance, le) (rate(fastpaca_fsync_duration_ms_bucket{job="fastpaca"}[5m]))) > 50
         for: 10m
@@ -155,12 +166,15 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value }} committed entries to apply"
           description: The node does not keep up with the log, and its reads wait.
       - alert: FastpacaUnrest
-        expr: rate(fastpaca_raft_elections_total{job="fastpaca"}[5m]) > 0.05
+        # Planned moves do not count. Nodes before 0.5.0 lack their counter.
+        expr: |-
+          rate(fastpaca_raft_elections_total{job="fastpaca"}[5m]) > 0.05
+          unless rate(fastpaca_raft_elections_total{job="fastpaca"}[5m]) - rate(fastpaca_raft_leader_transfers_total{job="fastpaca"}[5m]) <= 0.05
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps winning elections"
-          description: Links between nodes are unstable, or the event loop or disk of a leader stalls for over half a second.
+          description: Links between nodes are unstable, or a leader stalls for over a second.
       - alert: FastpacaBusy
         expr: nodejs_eventloop_lag_p99_seconds{job="fastpaca"} > 0.2
         for: 10m

@@ -50,7 +50,7 @@ test('every scrape configuration has the job that the alerts select, all nodes, 
 });
 
 test('each alert fires in its case, and none in a healthy cluster', async () => {
-  const files = ['alerts', 'backups', 'clusters', 'disks'].map((name) => join(import.meta.dirname, `${name}.promtool.yml`));
+  const files = ['alerts', 'backups', 'clusters', 'disks', 'lag'].map((name) => join(import.meta.dirname, `${name}.promtool.yml`));
   await run(tool('promtool'), ['test', 'rules', ...files]).catch((error: { stdout: string; stderr: string }) => assert.fail(error.stdout + error.stderr));
   const tried = files.map((file) => readFileSync(file, 'utf8')).join();
   for (const { alert } of rules()) assert.ok(tried.includes(alert), `${alert} has no unit test`);
