@@ -373,6 +373,7 @@ export interface components {
                     used_bytes: number;
                     free_bytes: number;
                 } | null;
+                /** Lagging: far slower than its peers. Recovering: its leaders return after a quiet time. Otherwise null. Nodes before 0.5.0 omit it. */
                 lag: {
                     state: "lagging" | "recovering";
                     cause: "disk" | "cpu" | "link";

@@ -362,7 +362,7 @@ export const COMPONENTS: readonly Component[] = [
         contexts: { ...closed({ hot: count, cold: count }), type: ['object', 'null'], description: 'In its replicas. Null if it is unreachable, or of an older release.' },
         version: textOrNull,
         disk: { ...closed({ state: { type: 'string', enum: ['ok', 'slow', 'low', 'full'] }, used_bytes: count, free_bytes: count }), type: ['object', 'null'] },
-        lag: { ...closed({ state: { type: 'string', enum: ['lagging', 'recovering'] }, cause: { type: 'string', enum: ['disk', 'cpu', 'link'] } }), type: ['object', 'null'] },
+        lag: { ...closed({ state: { type: 'string', enum: ['lagging', 'recovering'] }, cause: { type: 'string', enum: ['disk', 'cpu', 'link'] } }), type: ['object', 'null'], description: 'Lagging: far slower than its peers. Recovering: its leaders return after a quiet time. Otherwise null. Nodes before 0.5.0 omit it.' },
       })),
       groups: listOf(closed({
         id: count,
