@@ -16,7 +16,7 @@ describe('streams of groups for backups', () => {
   let storage: Storage;
   let sender: SnapshotSender;
   let backups: GroupBackups;
-  const router = { hosts: () => true, barrier: async () => true };
+  const router = { hosts: () => true, readsHere: () => true, barrier: async () => true };
   beforeEach(async () => {
     storage = await Storage.open(newDirectory());
     // 100 KB a row: a group takes several chunks.
