@@ -46,11 +46,20 @@ async function isDialedBy({ pid }: NodeProcess, socket: Socket): Promise<boolean
   return files.includes(`socket:[${fields[9]}]`);
 }
 
+/** A node whose links are slower than the others, by this round trip. */
+interface Distant {
+  readonly node: NodeProcess;
+  readonly roundTripMs: number;
+}
+
 /** Network between nodes. Bytes wait in a cut direction, and arrive late when it is healed. */
 export class Network {
   roundTripMs = 0;
   readonly #connections = new Map<Socket, { to: Socket; node: NodeProcess }>();
   #cuts: readonly (readonly [sender: NodeProcess, receiver: NodeProcess])[] = [];
+  #distant: Distant | null = null;
+  /** Connections from or to a distant node. An entry counts only while it equals `#distant`. */
+  readonly #slowed = new WeakMap<Socket, Distant>();
 
   /** From their next start on, the nodes reach each other through this network. */
   async connect(nodes: readonly NodeProcess[]): Promise<void> {
@@ -62,16 +71,36 @@ export class Network {
   }
 
   #relayTo(node: NodeProcess): Promise<string> {
-    const delayMs = (): number => this.roundTripMs / 2;
     return relay(
       () => node.port,
       (from, to) => {
+        const delayMs = (): number => this.#roundTripOf(from) / 2;
         this.#connections.set(from, { to, node });
         from.on('close', () => this.#connections.delete(from));
         forward(to, from, delayMs);
-        void this.#apply(from, to, node).then(() => forward(from, to, delayMs));
+        const applied = [this.#apply(from, to, node), this.#markIfDistant(from, node)];
+        void Promise.all(applied).then(() => forward(from, to, delayMs));
       },
     );
+  }
+
+  #roundTripOf(from: Socket): number {
+    const slowed = this.#slowed.get(from);
+    return this.roundTripMs + (slowed === this.#distant ? slowed.roundTripMs : 0);
+  }
+
+  /** Replaces the earlier distant node. */
+  async setDistant(distant: Distant | null): Promise<void> {
+    this.#distant = distant;
+    for (const [from, { node }] of this.#connections) await this.#markIfDistant(from, node);
+  }
+
+  async #markIfDistant(from: Socket, target: NodeProcess): Promise<void> {
+    const distant = this.#distant;
+    if (distant === null) return;
+    const isEnd =
+      target === distant.node || (await isDialedBy(distant.node, from).catch(() => false));
+    if (isEnd && distant === this.#distant) this.#slowed.set(from, distant);
   }
 
   /** Replaces all earlier cuts. */
