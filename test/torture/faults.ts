@@ -11,6 +11,7 @@ import { failOver } from './failover.ts';
 import { switchOverLate } from './late-address.ts';
 import { playPeak } from './peak.ts';
 import { viewOf, type Site } from './site.ts';
+import { slowDisks, slowLinks } from './slow/slow-parts.ts';
 import { shrinkDisk } from './small-disk.ts';
 
 /** Longer than most answers, and shorter than a program's timeout. */
@@ -127,23 +128,8 @@ const INJECT = {
     await last().then(last);
     await network.cut([]);
   },
-  /** Lasts until every node has served a write and a read. */
-  async 'slow-links'({ nodes, network, journal, last, dice }) {
-    network.roundTripMs = dice.between(200, 300);
-    const serves = async ({ name, url }: NodeProcess): Promise<void> => {
-      const context = `${url}/v1/contexts/slow-links`;
-      await journal.until(`a write and a read over slow links at ${name}`, async () => {
-        const answers = [await call(context, 'PUT', {}), await call(`${context}/context`)];
-        return answers.every(({ status }) => status < 300);
-      });
-    };
-    await Promise.all([last(), ...nodes.map(serves)]);
-    network.roundTripMs = 0;
-  },
-  async 'slow-disk'({ disk, victim, last, dice }) {
-    await disk.say(victim, dice.pick(['200', '2500'])).then(last);
-    await disk.say(victim, '');
-  },
+  'slow-links': slowLinks,
+  'slow-disk': slowDisks,
   async 'slow-postgres'({ archive, last, dice }) {
     archive.delayMs = dice.between(300, 1500);
     await last();
@@ -194,7 +180,7 @@ export async function injectFaults(site: Site, kinds: Fault[], dice: Dice, isOve
   // It throws the dice once, however long it takes, so that the seed fixes the first turn.
   const rest = async (): Promise<void> => {
     await journal.sleep(dice.between(1500, 3500));
-    while (journal.isOverdue && !isOver()) await journal.sleep(500);
+    while (journal.holdsUpFaults() && !isOver()) await journal.sleep(500);
   };
   for (await journal.sleep(3000); !isOver(); await rest()) {
     const failovers = journal.faults.get('failover')?.count ?? 0;

@@ -78,8 +78,25 @@ const MISHAPS = [
   ...(['message deleted', 'image deleted', 'words truncated'] as const),
   ...(['deleted rows are made up for', 'late address followed'] as const),
 ];
-const EVENTS = [OPERATIONS, GATEWAY_OPERATIONS, FAILOVERS, MISHAPS, CHECKS, FEED_CHECKS].flat();
-const OPTIONAL = new Set<Event>([...FAILOVER_COURSES, 'feed reports a restore']);
+/** One turn of faults has only some of these. */
+const SLOW_COURSES = [
+  ...(['one slow disk', 'all disks slow', 'links of one node slow', 'all links slow'] as const),
+  ...(['slow node is reported', 'probe repeated'] as const),
+];
+const PROGRESS = [
+  ...SLOW_COURSES,
+  ...(['every group has a leader', 'group commits and is read'] as const),
+];
+const EVENTS = [
+  OPERATIONS,
+  GATEWAY_OPERATIONS,
+  FAILOVERS,
+  MISHAPS,
+  PROGRESS,
+  CHECKS,
+  FEED_CHECKS,
+].flat();
+const OPTIONAL = new Set<Event>([...FAILOVER_COURSES, ...SLOW_COURSES, 'feed reports a restore']);
 export const REQUIRED = EVENTS.filter((event) => !OPTIONAL.has(event));
 export type Event = (typeof EVENTS)[number];
 export type Loss = (typeof LOSSES)[number];
@@ -102,7 +119,7 @@ export class Journal {
   readonly ended = new AbortController();
   violation: string | null = null;
   readonly #file: string;
-  readonly #waits = new Set<{ readonly since: number }>();
+  readonly #waits = new Set<{ readonly since: number; hasHeldUpFaults: boolean }>();
   readonly #underWay = new Set<Activity>();
   /** Waits that have held up the faults. */
   readonly #overdue: string[] = [];
@@ -122,8 +139,10 @@ export class Journal {
   }
 
   /** Somebody has waited so long that no fault may begin. */
-  get isOverdue(): boolean {
-    return [...this.#waits].some(({ since }) => performance.now() - since > OVERDUE_MS);
+  holdsUpFaults(): boolean {
+    const overdue = [...this.#waits].filter(({ since }) => performance.now() - since > OVERDUE_MS);
+    for (const wait of overdue) wait.hasHeldUpFaults = true;
+    return overdue.length > 0;
   }
 
   note(line: string): void {
@@ -174,14 +193,14 @@ export class Journal {
     condition: () => boolean | Promise<boolean>,
     state?: () => string,
   ): Promise<void> {
-    const wait = { since: performance.now() };
+    const wait = { since: performance.now(), hasHeldUpFaults: false };
     this.#waits.add(wait);
     const holds = () => this.sleep(0).then(condition);
     const ended = until(what, holds, PATIENCE_MS, async () => this.#stalls());
     return this.track(what, ended, state).finally(() => {
       this.#waits.delete(wait);
       const ms = Math.round(performance.now() - wait.since);
-      if (ms > OVERDUE_MS) this.#overdue.push(`${what} (${Math.round(ms / 1000)} s)`);
+      if (wait.hasHeldUpFaults) this.#overdue.push(`${what} (${Math.round(ms / 1000)} s)`);
     });
   }
 
@@ -215,6 +234,7 @@ export class Journal {
       [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
       [row('Failovers', 'Count'), '|---|--:|', ...FAILOVERS.map(counted)].join('\n'),
       [row('Postgres', 'Count'), '|---|--:|', ...MISHAPS.map(counted)].join('\n'),
+      [row('Slow parts', 'Count'), '|---|--:|', ...PROGRESS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
       [row('Feed', 'Count'), '|---|--:|', ...FEED_CHECKS.map(counted)].join('\n'),
       `Faults waited for: ${this.#overdue.join(', ') || 'nothing'}.`,
