@@ -123,6 +123,7 @@ export class Journal {
   readonly #underWay = new Set<Activity>();
   /** Waits that have held up the faults. */
   readonly #overdue: string[] = [];
+  #renewals = 0;
 
   constructor(file: string) {
     this.#file = file;
@@ -195,13 +196,25 @@ export class Journal {
   ): Promise<void> {
     const wait = { since: performance.now(), hasHeldUpFaults: false };
     this.#waits.add(wait);
-    const holds = () => this.sleep(0).then(condition);
-    const ended = until(what, holds, PATIENCE_MS, async () => this.#stalls());
+    const ended = this.#poll(what, () => this.sleep(0).then(condition));
     return this.track(what, ended, state).finally(() => {
       this.#waits.delete(wait);
       const ms = Math.round(performance.now() - wait.since);
       if (wait.hasHeldUpFaults) this.#overdue.push(`${what} (${Math.round(ms / 1000)} s)`);
     });
+  }
+
+  async #poll(what: string, holds: () => Promise<boolean>): Promise<void> {
+    for (let isMet = false; !isMet;) {
+      const renewals = this.#renewals;
+      const isOver = async () => (isMet = await holds()) || this.#renewals !== renewals;
+      await until(what, isOver, PATIENCE_MS, async () => this.#stalls());
+    }
+  }
+
+  /** Restarts the bound of every open wait. */
+  renewPatience(): void {
+    this.#renewals++;
   }
 
   /** The first wait that times out is seldom the cause. */

@@ -12,7 +12,7 @@ import type { Site } from '../site.ts';
 
 /** A pass spreads its writes over this time, so that they are a light load. */
 const PASS_MS = 30_000;
-/** Bound of all waits together. It is below PATIENCE_MS, so that no client's wait fails first. */
+/** Bound of all waits together. It is below PATIENCE_MS, so that a violation names its cause. */
 const FAULT_MS_MAX = 150_000;
 const POLL_MS = 500;
 /** Not all: leaders may still return to a node that lagged in an earlier fault. */

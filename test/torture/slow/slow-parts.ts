@@ -34,6 +34,8 @@ export async function slowDisks(plan: Plan): Promise<void> {
   for (const node of slow) await disk.say(node, String(ms));
   await checkProgress(plan, fault, isAll ? null : { node: victim, cause: 'disk' });
   for (const node of slow) await disk.say(node, '');
+  // An erasure compacts files on every replica, and a slow compaction earns a pause of a minute.
+  journal.renewPatience();
 }
 
 export async function slowLinks(plan: Plan): Promise<void> {
