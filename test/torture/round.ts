@@ -24,7 +24,7 @@ import { AppProgram } from './gateway/app-program.ts';
 import { serveUsers } from './gateway/app-workload.ts';
 import { converse, STYLES } from './gateway/chat-workload.ts';
 import { Program } from './gateway/program.ts';
-import type { Event } from './journal.ts';
+import { PATIENCE_MS, type Event } from './journal.ts';
 import { LOST_TIME_STEPS, writeInLostTime } from './lost-time.ts';
 import { passagesIn } from './model.ts';
 import { createSite, type Site } from './site.ts';
@@ -125,6 +125,9 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   };
   const end = performance.now() + minutes * 60_000;
   const isDue = (): boolean => {
+    // On slow disks, a short round may end before any conversation has cooled.
+    const lacksReturn = journal.missing.includes('cold conversation returns');
+    if (lacksReturn && performance.now() < end + PATIENCE_MS) return false;
     const open = journal.missing.filter(
       (event) => !/^(replica|listing|job|deleted rows|recall by meaning)/.test(event),
     );
