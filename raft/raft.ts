@@ -19,8 +19,8 @@ const READS_MAX = 4096;
 const SNAPSHOT_RETRY_TIMEOUTS = 2;
 /**
  * An election takes two syncs in a row, the candidate's and a voter's, which on slow disks outlast the usual timeout. So each
- * tick that a replica without a leader waits for its own disk extends its timeout by this much: the tick itself, and two for
- * a voter whose disk is as slow, and first ends an earlier write.
+ * tick that a replica without a leader waits for its own disk extends its timeout by this much. One is for the tick itself.
+ * Two are for a voter with an equally slow disk, which may have to finish an earlier write before it syncs its vote.
  */
 const TICKS_PER_SYNC_TICK = 3;
 /** A voter's disk may be slower still, so the timeout also doubles with each failed election. Both stop at this factor. */
@@ -215,7 +215,7 @@ export class Raft {
   #tickLeader(): void {
     this.#electionElapsed++;
     this.#tickSnapshots();
-    if (this.#transferee !== NONE && ++this.#transferElapsed >= this.#options.electionTicks) this.#transferee = NONE;
+    if (this.#transferee !== NONE && ++this.#transferElapsed >= this.#silenceTicks) this.#transferee = NONE;
     if (this.#electionElapsed >= this.#silenceTicks) {
       this.#electionElapsed = 0;
       // CheckQuorum (thesis §6.2): a leader without a majority steps down.
@@ -1111,7 +1111,7 @@ export class Raft {
   // ---- Leadership transfer (thesis §3.10)
 
   /**
-   * Hands leadership to `to` once it has the whole log. Until then, for an election timeout at most, proposals are refused.
+   * Hands leadership to `to` once it has the whole log. Until then, for `silenceTicks` at most, proposals are refused.
    * A later target replaces the first within the same timeout; the leader itself as target cancels the transfer. False if
    * this is not the leader or `to` is not another voter.
    */

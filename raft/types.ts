@@ -201,7 +201,7 @@ export interface RaftOptions {
   readonly random: Random;
   /** The timeout is random in [electionTicks, 2 * electionTicks). It grows while slow disks hold up an election. */
   readonly electionTicks: number;
-  /** A follower bears at least this much silence of its leader, and a leader of its majority. Never less than `electionTicks`. */
+  /** A follower tolerates at least this much silence of its leader, and a leader of its majority. Never less than `electionTicks`. */
   readonly silenceTicks?: number;
   readonly heartbeatTicks: number;
   /** Ticks of the host before this replica started: heartbeats of all its groups are due at the same ticks. */

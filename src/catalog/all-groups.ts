@@ -84,7 +84,6 @@ export function readGroups<T>(
     const byNode = Map.groupBy(groups, (group) => {
       if (router.readsHere(group)) return null;
       const node = router.hostsOf(group).find((host) => !asked.includes(host));
-      if (node === undefined && router.hosts(group)) return null;
       if (node === undefined || timeoutMs <= 0) throw unreachable(group);
       return node;
     });

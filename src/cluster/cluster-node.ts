@@ -6,7 +6,7 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import type { StateMachine } from '../../raft/ports.ts';
-import type { GroupId, NodeId } from '../../raft/types.ts';
+import type { GroupId } from '../../raft/types.ts';
 import type { Config } from '../config/config.ts';
 import { PROGRAM_VERSION, TOPOLOGY_GROUP, WIRE_FORMAT } from '../base/constants.ts';
 import { StartError } from '../base/errors.ts';
@@ -27,7 +27,7 @@ import { Founding } from './founding.ts';
 import { handOverAll } from './graceful-stop.ts';
 import { Health, type ReadinessStatus } from './health.ts';
 import { History } from './history.ts';
-import { HANG_MS, LagJudge, LATE_MS_MIN, type LagCause } from './lag.ts';
+import { causeOf, Fitness, HANG_MS, LagJudge, needsProbe } from './lag.ts';
 import { Membership } from './membership.ts';
 import { PeerStatuses, type NodeStatus } from './peer-status.ts';
 import { Recorder } from './timeline/timeline-recorder.ts';
@@ -156,7 +156,7 @@ export class ClusterNode {
       timeoutMs: config.requestTimeoutMs,
       isReadOnly: (group) => this.isReadOnly(group),
       placement: () => this.view.table,
-      lagOf: (name) => this.lagOf(name),
+      lagOf: (name) => causeOf(name === identity.name ? this.judge.lag : this.statuses.last(name)?.lag),
       screen: (group, command) => this.machine.screen(group, command),
       onApplied: (ms) => metrics.commitDuration.observe(ms),
       traces,
@@ -465,20 +465,14 @@ export class ClusterNode {
   private async exchangeStatuses(): Promise<void> {
     const sample = this.meter.sample();
     this.judge.note(sample);
-    // An idle cluster makes no syncs, so it would never learn whether this disk is still slow, or all are.
-    if ((sample.disk ?? 0) > LATE_MS_MIN) this.fence.makeDue();
-    this.judge.compare(sample, await this.statuses.refresh(STATUS_TIMEOUT_MS));
+    const peers = await this.statuses.refresh(STATUS_TIMEOUT_MS);
+    this.judge.compare(sample, peers);
+    if (needsProbe(sample, peers)) this.fence.makeDue();
   }
 
   /** Leaders cannot wait for the next exchange while a write hangs. */
   private checkHang(): void {
-    if (this.isDiskHanging && this.judge.lag?.state !== 'lagging') void this.exchangeStatuses();
-  }
-
-  /** The cause for which a node lags now; else null. */
-  private lagOf(name: NodeId): LagCause | null {
-    const lag = name === this.self.name ? this.judge.lag : this.statuses.last(name)?.lag;
-    return lag?.state === 'lagging' ? lag.cause : null;
+    if (this.isDiskHanging && this.judge.fitness !== Fitness.hanging) void this.exchangeStatuses();
   }
 
   private async checkDisk(): Promise<void> {

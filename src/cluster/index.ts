@@ -4,6 +4,7 @@ export { ClusterNode, type NodeParts } from './cluster-node.ts';
 export { tooOldFor } from './formats.ts';
 export { PROMISE_FACT } from './founding.ts';
 export { stopServing } from './graceful-stop.ts';
+export { causeOf, LAG_CAUSES } from './lag.ts';
 export { writeHighest } from './replicas.ts';
 export { REJOIN_FACT, deleteSetAside, openStore, syncDirectory } from './store-replacement.ts';
 export { TOPOLOGY_ROW, decodeTopology, readTableCopy, writeTableCopy } from './topology-machine.ts';

@@ -12,6 +12,8 @@
  *                one of over a second                     without this node
  *   recovering   when the node no longer lags             stay where they are
  *
+ * A node also lags once it has lacked a link to a running member for two seconds.
+ *
  * Example: all disks sync in 2 ms, until this node's takes 300 ms. Five seconds later it lags. When
  * its disk is fast again, it recovers for 10 s. If it lags again after its leaders have returned,
  * it recovers for 20 s, then for 40 s, and so on. Had all disks taken 300 ms, no sample would have
@@ -43,39 +45,62 @@ export interface Lag {
   readonly cause: LagCause;
 }
 
+/** The cause for which a node lags now. Null if it is sound or recovering. */
+export function causeOf(lag: Lag | null | undefined): LagCause | null {
+  return lag?.state === 'lagging' ? lag.cause : null;
+}
+
 /** The part of a node's status that comes from this file. Version 0.4.0 sends only `slow`. */
 export interface Standing {
   /** Its disk is slow, whether or not those of its peers are faster. */
   readonly slow: boolean;
   readonly lag?: Lag | null;
-  /** The worst recent ones, with which its peers compare theirs. */
+  /** Its worst recent delays, with which its peers compare theirs. */
   readonly delays?: Delays;
 }
 
 /**
- * How well a node would lead; more is better. Only a sound node gets its leaders back. An unreached
- * node lacks a link to a member that is up, so it is worse than a slow one: that member cannot
- * forward calls to it at all.
+ * How well a node would lead; more is better. A hanging leader serves nobody. An unreached one lacks
+ * a link to a member that is up, and so cannot serve that member's callers. Only a sound node gets
+ * its leaders back.
  */
-export const Fitness = { unreached: 0, lagging: 1, doubtful: 2, sound: 3 } as const;
+export const Fitness = {
+  hanging: 0,
+  unreached: 1,
+  lagging: 2,
+  draining: 3,
+  doubtful: 4,
+  sound: 5,
+} as const;
 export type Fitness = (typeof Fitness)[keyof typeof Fitness];
 
 export function fitnessOf(standing: Standing | undefined, isReached: boolean): Fitness {
+  const { slow, lag, delays } = standing ?? {};
+  const cause = causeOf(lag);
+  if (cause === 'disk' && (delays?.disk ?? 0) > HANG_MS) return Fitness.hanging;
   if (!isReached) return Fitness.unreached;
-  if (standing?.lag?.state === 'lagging') return Fitness.lagging;
-  return standing?.lag || standing?.slow ? Fitness.doubtful : Fitness.sound;
+  if (cause !== null) return Fitness.lagging;
+  return lag || slow ? Fitness.doubtful : Fitness.sound;
+}
+
+/**
+ * Whether a node should sync although it has nothing to write. An idle cluster would never learn
+ * whether a disk is still slow, or whether all are.
+ */
+export function needsProbe({ disk }: Sample, peers: readonly Standing[]): boolean {
+  return (disk ?? 0) > LATE_MS_MIN || peers.some(({ slow }) => slow);
 }
 
 /** The delay of a lost link, and of whatever was not measured. No delay counts as longer. */
 export const UNKNOWN_MS = 60_000;
 /** Shorter delays are never late, however fast the peers are. */
-export const LATE_MS_MIN = 50;
+const LATE_MS_MIN = 50;
 /** One late sample above this is enough. */
 export const HANG_MS = 1000;
 const FACTOR = 4;
 const SAMPLES = 8;
 const LATE_SAMPLES_MIN = 5;
-/** A hang counts for this long, because after a lost link the comparison has to wait for the next. */
+/** A hang counts for this long: a lost link can be compared only once a link is up again. */
 const HANG_MEMORY_MS = 2500;
 /** Longer than HANG_MEMORY_MS, so that a hang of all nodes is forgotten by none before the others. */
 const WORST_MEMORY_MS = 5000;
@@ -117,7 +142,8 @@ export class LagJudge {
   }
 
   get fitness(): Fitness {
-    return fitnessOf({ slow: this.#hasSlowDisk, lag: this.#lag }, !this.#isUnreached);
+    const last = this.#samples.at(-1);
+    return fitnessOf(last && this.standing(last), !this.#isUnreached);
   }
 
   /** `current`: a sample of now, which has the delays that have begun since the last one. */
@@ -188,7 +214,7 @@ export class LagJudge {
   }
 
   #lagBy(cause: LagCause, stateMs: number): void {
-    if (this.#lag?.state === 'lagging' && this.#lag.cause === cause) return;
+    if (causeOf(this.#lag) === cause) return;
     if (this.#lag === null) {
       const isRelapse = this.#changedAt !== null && stateMs < QUIET_MS_MAX;
       this.#quietMs = isRelapse ? Math.min(2 * this.#quietMs, QUIET_MS_MAX) : QUIET_MS_MIN;

@@ -19,8 +19,8 @@ const STEADY_ROUNDS = 4;
  * It goes back only if the node is still up after this many rounds.
  */
 const HANDED_OVER_ROUNDS = 40;
-/** Raft has given up a transfer by then (12 ticks); it is retried, maybe with another target. */
-const TRANSFER_RETRY_MS = 700;
+/** Raft has given up a transfer by then (`silenceTicks`); it is retried, maybe with another target. */
+const TRANSFER_RETRY_MS = 1700;
 
 interface LeaderTransfersOptions {
   readonly self: NodeId;
@@ -56,14 +56,14 @@ export class LeaderTransfers {
   }
 
   /**
-   * Transfers every leadership to the fittest live replica; except before a stop, only where that helps. Returns how many
+   * Transfers the leadership of each group to the fittest live replica; except before a stop, only where that helps. Returns how many
    * are still here.
    */
-  handOver(isStopping = true): number {
+  handOver(isStopping = true, groups = this.options.host.groups()): number {
     const { host, logger } = this.options;
     const now = this.options.now();
     let led = 0;
-    for (const group of host.groups()) {
+    for (const group of groups) {
       const status = host.status(group);
       if (status?.role !== 'leader' || status.progress.length === 0) continue;
       led++;
@@ -82,19 +82,21 @@ export class LeaderTransfers {
   }
 
   private successors(group: GroupId, { progress, conf }: GroupStatus, isStopping: boolean): GroupStatus['progress'] {
-    const { network, view, judge } = this.options;
+    const { self, network, view, isReached } = this.options;
     const nodeOf = (replica: ReplicaId): NodeId => view.node(group, replica) ?? '';
     const fitness = ({ replica }: { readonly replica: ReplicaId }): Fitness => this.fitnessOf(nodeOf(replica));
     const live = progress.filter((p) => !p.learner && network.isUp(nodeOf(p.replica)));
-    const fitter = isStopping ? live : live.filter((p) => fitness(p) > judge.fitness);
-    // If a majority needs this node, writes wait for it under any leader.
-    if (!isStopping && judge.fitness === Fitness.lagging && 2 * fitter.length <= conf.voters.length) return [];
-    const best = Math.max(...fitter.map(fitness));
-    return fitter.filter((p) => fitness(p) === best);
+    // If a majority needs this node, writes wait for it under any leader. An unreached node cannot count the live voters.
+    if (!isStopping && isReached(self) && 2 * live.length <= conf.voters.length) return [];
+    const best = Math.max(...live.map(fitness));
+    return isStopping || best > this.fitnessOf(self) ? live.filter((p) => fitness(p) === best) : [];
   }
 
-  private fitnessOf(peer: NodeId): Fitness {
-    return fitnessOf(this.options.standingOf(peer), this.options.isReached(peer));
+  private fitnessOf(name: NodeId): Fitness {
+    const { self, judge, standingOf, isReached } = this.options;
+    const fitness = name === self ? judge.fitness : fitnessOf(standingOf(name), isReached(name));
+    const isDraining = this.lastTable?.nodes.some((node) => node.name === name && node.state === 'draining') ?? false;
+    return isDraining && fitness > Fitness.draining ? Fitness.draining : fitness;
   }
 
   /** True if the node has been up for the last rounds. */
@@ -109,6 +111,7 @@ export class LeaderTransfers {
     this.observe(topology);
     judge.round(this.options.isReached(self));
     if (judge.fitness <= Fitness.lagging) return void this.handOver(false);
+    if (this.fitnessOf(self) === Fitness.draining) this.handOver(false, host.groups().filter((group) => this.prefersUnfitNode(topology, group)));
     let moved = 0;
     for (const group of host.groups()) {
       if (!host.isLeader(group)) {
@@ -129,6 +132,12 @@ export class LeaderTransfers {
       moved++;
       logger.debug({ type: 'transfer', group, term }, 'leadership moves back to the preferred node');
     }
+  }
+
+  /** True if the table prefers another node for the group, and that node must not get it. */
+  private prefersUnfitNode(topology: Topology, group: GroupId): boolean {
+    const preferred = topology.groups[group]?.preferred ?? this.options.self;
+    return preferred !== this.options.self && this.fitnessOf(preferred) !== Fitness.sound;
   }
 
   private observe(topology: Topology): void {

@@ -4,7 +4,7 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
-import { formatOf, setStamp, typeOf } from '../contexts/index.ts';
+import { formatOf, setStamp, stampOf, typeOf } from '../contexts/index.ts';
 import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
@@ -34,8 +34,8 @@ interface RouterOptions {
   readonly isReadOnly: (group: GroupId) => boolean;
   /** Null before this node belongs to a cluster. */
   readonly placement: () => Placement | null;
-  /** The cause for which a node lags behind its peers now; else null. Absent: no node lags. */
-  readonly lagOf?: (node: NodeId) => 'disk' | 'cpu' | 'link' | null;
+  /** The cause for which a node lags behind its peers now (cluster/lag.ts); else null. Absent: no node lags. */
+  readonly lagOf?: (node: NodeId) => string | null;
   /** The reply to a command that must stay out of the log, by the applied state; else null. */
   readonly screen?: (group: GroupId, command: Uint8Array) => unknown;
   /** Milliseconds from a proposal on its leader, here, until it was applied here. */
@@ -250,12 +250,15 @@ export class Router {
 
   /** `isCurrent`: the applied state has every write that was acknowledged before the proposal. */
   private proposeHere(proposal: Proposal, done: (outcome: Outcome) => void, isCurrent = false): void {
-    const { group, command, urgency, trace } = proposal;
+    const { group, urgency, trace } = proposal;
+    let { command } = proposal;
     // A follower sends the caller on, whatever its own disk is like.
     if (urgency === 'normal' && this.host.isLeader(group) && this.options.isReadOnly(group)) return done({ status: 'not_applied', reason: 'read_only', leaderNode: null });
     if (group !== TOPOLOGY_GROUP) {
       // The proposer may know of a newer format before this node does. It retries.
       if (!this.hasFormat(formatOf(command))) return done({ status: 'not_applied', reason: 'format', leaderNode: null });
+      // An earlier try may be an entry of this node's log, whose stamp must stay that of the other replicas.
+      if (stampOf(command) !== 0) command = Buffer.from(command);
       setStamp(command, this.options.now());
       const reply = this.host.isLeader(group) ? (this.options.screen?.(group, command) ?? null) : null;
       if (reply !== null && isCurrent) return done({ status: 'applied', reply });

@@ -151,7 +151,8 @@ type Counts<Name extends string> = Readonly<Record<Name, number>>;
 interface NodeState {
   readonly host: Pick<RaftHost, 'groups' | 'status' | 'stats'>;
   readonly cluster: Counts<'members' | 'peersUp' | 'snapshotsSent'>;
-  readonly lag: { readonly state: string; readonly cause: string } | null;
+  /** For each cause, whether this node lags by it. */
+  readonly lags: readonly (readonly [cause: string, lags: boolean])[];
   readonly comparison: Counts<'comparisons' | 'mismatches'>;
   readonly disk: Counts<'level0Files' | 'sizeBytes' | 'freeBytes'>;
   readonly cooling: { readonly contexts: Counts<'hot' | 'cold'>; readonly isDiskGuarded: boolean };
@@ -217,7 +218,7 @@ function createSampledMetrics(registry: Registry): (sample: () => NodeState) => 
     });
   }
   addScraped(registry, { name: 'fastpaca_node_lagging', help: '1 while this node is far slower than its peers, by the cause.', labelNames: ['cause'] }, () =>
-    ['disk', 'cpu', 'link'].map((cause) => [Number(state?.lag?.state === 'lagging' && state.lag.cause === cause), cause]),
+    (state?.lags ?? []).map(([cause, lags]) => [Number(lags), cause]),
   );
   addJobMetrics(registry, () => state?.jobs ?? []);
   return (sample) => {

@@ -153,7 +153,7 @@ export class Link {
     this.#checks += 1;
     this.#silentChecks = this.#socket.bytesRead === this.#bytesSeen ? this.#silentChecks + 1 : 0;
     this.#bytesSeen = this.#socket.bytesRead;
-    if (this.#silentChecks >= SILENT_CHECKS_MAX) return this.end('no byte from the peer for a second');
+    if (this.#silentChecks >= SILENT_CHECKS_MAX) return this.end('no byte from the peer for over a second');
     if (this.#state === 'handshake' && this.#checks >= HANDSHAKE_CHECKS_MAX) return this.end('the handshake took too long');
     if (this.#ws.bufferedAmount >= LINK_BUFFER_BYTES_MAX) return;
     this.#cork();

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DelayMeter } from '../../src/cluster/delay-meter.ts';
-import { Fitness, LagJudge, QUIET_MS_MAX, UNKNOWN_MS } from '../../src/cluster/lag.ts';
+import { Fitness, LagJudge, needsProbe, QUIET_MS_MAX, UNKNOWN_MS } from '../../src/cluster/lag.ts';
 import type { Delays, Sample, Standing } from '../../src/cluster/lag.ts';
 import { Chance } from '../raft/sim/clock.ts';
 
@@ -37,7 +37,7 @@ function cluster(size = 3) {
 
 test('a node that is far slower than its peers lags, by the part that is slow', () => {
   const cases: [Measured, string][] = [
-    [{ disk: 300 }, 'disk'],
+    [{ disk: 100 }, 'disk'],
     [{ link: 300 }, 'link'],
     [{ cpu: 200, disk: 400, link: 300 }, 'cpu'],
     [{ cpu: 60, disk: 900 }, 'disk'],
@@ -86,19 +86,31 @@ test('a node lags only if most of its peers are faster', () => {
 });
 
 test('one hang is enough, and one shorter stall is not', () => {
-  const { run, states } = cluster();
+  const { first, run, states } = cluster();
   run(1, [{ disk: 950 }]);
   assert.equal(states()[0], null);
   run(1, [{ disk: 1100 }]);
-  assert.equal(states()[0], 'lagging disk');
+  assert.deepEqual([states()[0], first.fitness], ['lagging disk', Fitness.hanging]);
 });
 
-test('a peer that has not synced lately is no proof of a faster disk', () => {
-  const { run, states } = cluster();
+test('a hang that began after the peers were asked is not compared with their answers', () => {
+  const { first } = cluster();
+  const asked = { ...FAST, at: 11_000 };
+  first.note(asked);
+  first.note({ ...FAST, disk: 1500, at: 13_000 });
+  first.compare(asked, [{ slow: false, delays: FAST }]);
+  assert.equal(first.lag, null);
+});
+
+test('a peer that has not synced lately is no proof of a faster disk, and is made to sync', () => {
+  const { run, states, isSlow } = cluster();
   const idle = { disk: null };
   run(10, [idle, idle, idle]);
-  run(10, [{ disk: 1500 }, idle, idle]);
-  assert.equal(states()[0], null);
+  run(1, [{ disk: 1500 }, idle, idle]);
+  assert.deepEqual([states()[0], isSlow()], [null, true]);
+  const probes = (disk: number | null, slow: boolean) =>
+    needsProbe({ ...FAST, disk, at: 0 }, [{ slow }]);
+  assert.deepEqual([probes(null, true), probes(100, false), probes(2, false)], [true, true, false]);
 });
 
 test('a node that has lost its links lags once it hears that its peers kept theirs', () => {

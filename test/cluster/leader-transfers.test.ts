@@ -8,17 +8,29 @@ import type { Topology } from '../../src/cluster/topology.ts';
 
 const NODES = ['a', 'b', 'c'];
 const LAGGING: Standing = { slow: false, lag: { state: 'lagging', cause: 'link' } };
+const HANGING: Standing = {
+  slow: true,
+  lag: { state: 'lagging', cause: 'disk' },
+  delays: { disk: 5000, cpu: 0, link: 1 },
+};
 const RECOVERING: Standing = { slow: false, lag: { state: 'recovering', cause: 'link' } };
 
 interface Scene {
   readonly own?: Fitness;
   readonly peers?: Readonly<Record<string, Standing | 'down' | 'unreached'>>;
   readonly preferred?: string;
+  readonly draining?: string;
   readonly isStopping?: boolean;
 }
 
 /** The node that gets the group; undefined if it stays. */
-function targetOf({ own = Fitness.sound, peers = {}, preferred = 'a', isStopping }: Scene) {
+function targetOf({
+  own = Fitness.sound,
+  peers = {},
+  preferred = 'a',
+  draining,
+  isStopping,
+}: Scene) {
   let target: string | undefined;
   const progress = [2, 3].map((replica) => ({ replica, match: 9, active: true, learner: false }));
   const host = {
@@ -33,14 +45,17 @@ function targetOf({ own = Fitness.sound, peers = {}, preferred = 'a', isStopping
     host: host as unknown as RaftHost,
     network: { isUp: (node) => peers[node] !== 'down' },
     view: { node: (_group, replica) => NODES[replica - 1] },
-    isReached: (node) => peers[node] !== 'unreached',
+    isReached: (node) => (node === 'a' ? own !== Fitness.unreached : peers[node] !== 'unreached'),
     judge: { round: () => undefined, fitness: own },
     standingOf: (node) => (typeof peers[node] === 'object' ? peers[node] : undefined),
     logger: { debug: () => undefined },
     now: () => 0,
   });
   const replicas = NODES.map((node, i) => ({ id: i + 1, node, phase: 'settled' }));
-  const table = { nodes: NODES.map((name) => ({ name })), groups: [{ replicas, preferred }] };
+  const table = {
+    nodes: NODES.map((name) => ({ name, state: name === draining ? 'draining' : 'active' })),
+    groups: [{ replicas, preferred }],
+  };
   if (isStopping) transfers.handOver();
   else for (let round = 0; round < 10; round++) transfers.round(table as unknown as Topology);
   return target;
@@ -55,14 +70,28 @@ test('a lagging node hands over to the fittest peer', () => {
 });
 
 test('a lagging node keeps a group whose majority needs it', () => {
-  for (const b of ['down', LAGGING] as const) {
-    assert.equal(targetOf({ own: Fitness.lagging, peers: { b } }), undefined);
+  for (const own of [Fitness.lagging, Fitness.hanging]) {
+    assert.equal(targetOf({ own, peers: { b: 'down' } }), undefined);
   }
+});
+
+test('a node whose disk hangs hands over beside lagging peers, and even to one', () => {
+  const own = Fitness.hanging;
+  assert.equal(targetOf({ own, peers: { b: LAGGING } }), 'c');
+  assert.equal(targetOf({ own, peers: { b: HANGING, c: LAGGING } }), 'c');
+  assert.equal(targetOf({ own, peers: { b: HANGING, c: HANGING } }), undefined);
+  assert.equal(targetOf({ own: Fitness.lagging, peers: { b: LAGGING, c: LAGGING } }), undefined);
+});
+
+test('a draining node loses its leaders although their preferred node lags, and gets no others', () => {
+  assert.equal(targetOf({ draining: 'a', preferred: 'c' }), 'c');
+  assert.equal(targetOf({ draining: 'a', preferred: 'b', peers: { b: LAGGING } }), 'c');
+  assert.equal(targetOf({ draining: 'b', own: Fitness.lagging }), 'c');
 });
 
 test('a lagging node is better than one that stops, or that some members do not reach', () => {
   const peers = { b: 'unreached', c: LAGGING } as const;
-  assert.equal(targetOf({ own: Fitness.unreached, peers }), 'c');
+  assert.equal(targetOf({ own: Fitness.unreached, peers: { ...peers, b: 'down' } }), 'c');
   assert.equal(targetOf({ isStopping: true, peers }), 'c');
   assert.equal(targetOf({ isStopping: true, peers: { b: LAGGING } }), 'c');
   assert.equal(targetOf({ isStopping: true, peers: { ...peers, c: 'down' } }), 'b');

@@ -125,6 +125,7 @@ test('a node whose disk hangs serves current data from its peers', async (t) => 
 
   await until('the stream of the hanging replica to end', () => earlier.closed !== null);
   assert.equal(earlier.closed?.code, 1012);
+  assert.equal((await slowMember()).lag?.state, 'lagging', 'also after ten idle seconds');
   const resumed = await StreamClient.open(streamUrl(slow.url, 'chat', '?cursor=0'));
   t.after(() => resumed.close());
   await until('both messages', () => resumed.of('message').length === 2);

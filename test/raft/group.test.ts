@@ -306,7 +306,7 @@ function ticksInRole(raft: Raft, eachTick = (): void => {}): number {
   return ticks;
 }
 
-test('a follower and a leader bear silence for longer than an election takes', () => {
+test('a follower and a leader tolerate silence for longer than an election takes', () => {
   const follower = open(new Disk(conf), { silenceTicks: 30 });
   follower.step(message(MessageType.heartbeat, 2, 1));
   assert.equal(ticksInRole(follower), 30);
@@ -343,6 +343,16 @@ test('the election timeout doubles with each failed election, until a leader is 
 test("a candidate on a slow disk waits for two more syncs of a voter's", () => {
   const disk = new Disk(conf);
   assert.equal(failElection(open(disk), disk, 30), 10 + 2 * 30);
+});
+
+test('a leader takes no proposal while the target of a transfer may still sync its vote', () => {
+  const disk = new Disk(conf);
+  const raft = open(disk, { silenceTicks: 30 });
+  elect(raft, disk);
+  raft.transferLeadership(2);
+  let ticks = 0;
+  for (; !raft.propose([Uint8Array.of(1)]).ok; ticks++) raft.tick();
+  assert.equal(ticks, 30);
 });
 
 test('a leader knows whether it got its term by a transfer', () => {

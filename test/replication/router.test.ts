@@ -83,6 +83,7 @@ test('a write pauses after three redirects, or one to the same node, until a lea
 });
 
 const LEADER = {
+  now: 77,
   lags: {} as Record<string, 'disk' | 'link'>,
   leader: 1,
   serves: true,
@@ -95,7 +96,7 @@ const LEADER = {
 /** Node b, whose barriers end when the test says so. */
 function onHost(change: Partial<typeof LEADER> = {}) {
   const state = { ...LEADER, ...change };
-  const stamps: number[] = [];
+  const entries: Uint8Array[] = [];
   const barriers: ((index: number) => void)[] = [];
   const host = {
     leader: () => state.leader,
@@ -103,7 +104,7 @@ function onHost(change: Partial<typeof LEADER> = {}) {
     serves: () => state.serves,
     readIndex: (_group: number, done: (index: number) => void) => barriers.push(done),
     propose: (_group: number, command: Uint8Array, done: (outcome: Outcome) => void) => {
-      stamps.push(stampOf(command));
+      entries.push(command);
       done(APPLIED);
     },
   };
@@ -120,21 +121,21 @@ function onHost(change: Partial<typeof LEADER> = {}) {
     placement: () => ({ formats: { command: state.format }, groups: [{ replicas: all }] }),
     lagOf: (node) => state.lags[node] ?? null,
     screen: () => state.screened,
-    now: () => 77,
+    now: () => state.now,
   });
   const command = new Uint8Array(16).fill(1, 0, 1);
   const write = (urgency: 'normal' | 'essential' = 'normal') => router.propose(0, command, urgency);
-  return { state, router, stamps, barriers, command, write };
+  return { state, router, entries, barriers, command, write };
 }
 
 test('a leader with a low disk takes only essential writes, and stamps them', async () => {
-  const { router, stamps, command, write } = onHost({ isLow: true });
+  const { router, entries, command, write } = onHost({ isLow: true });
   await assert.rejects(write(), { code: 'read_only' });
   assert.deepEqual(
     [await write('essential'), await router.proposeLed(0, command)],
     ['stored', true],
   );
-  assert.deepEqual(stamps, [77, 77]);
+  assert.deepEqual(entries.map(stampOf), [77, 77]);
 });
 
 test('a command for the groups led here is false on a follower, or if it is not applied', async () => {
@@ -145,21 +146,21 @@ test('a command for the groups led here is false on a follower, or if it is not 
 });
 
 test('a write waits for its format, and closing the router ends the wait', async () => {
-  const { router, stamps, write } = onHost({ format: 0 });
+  const { router, entries, write } = onHost({ format: 0 });
   const reply = write();
   router.close();
-  assert.deepEqual([router.pending, stamps], [0, []]);
+  assert.deepEqual([router.pending, entries], [0, []]);
   await assert.rejects(reply, { code: 'raft_unavailable', fields: { outcome: 'not_applied' } });
 });
 
 test('a command is answered without the log only by the state after a barrier', async () => {
-  const { state, router, stamps, barriers, write } = onHost({ screened: 'stale' });
+  const { state, router, entries, barriers, write } = onHost({ screened: 'stale' });
   const reply = write();
   barriers.shift()?.(-1);
   router.onLeader(0);
   state.screened = 'current';
   barriers.shift()?.(0);
-  assert.deepEqual([await reply, stamps], ['current', []]);
+  assert.deepEqual([await reply, entries], ['current', []]);
 });
 
 test('a read waits for a barrier that passes, and is false without a replica', async () => {
@@ -191,6 +192,14 @@ test('pending writes hold at most 256 MiB, and an ended one frees its bytes', as
 test('other hosts are asked in order: linked ones first, and new replicas last', () => {
   assert.deepEqual(onHost().router.hostsOf(0), ['c', 'd', 'new']);
   assert.deepEqual(onHost({ down: 'c' }).router.hostsOf(0), ['d', 'new', 'c']);
+});
+
+test('a command that is proposed again leaves the stamp of its earlier entry alone', async () => {
+  const { state, entries, write } = onHost();
+  await write();
+  state.now = 99;
+  await write();
+  assert.deepEqual(entries.map(stampOf), [77, 99]);
 });
 
 test('hosts that lag are asked after the sound ones, of which the leader is the first', () => {

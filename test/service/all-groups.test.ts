@@ -37,21 +37,16 @@ test('a silent host and one that is down leave time for the next', async () => {
   assert.deepEqual(await read({ silent, down, last: async () => 'last' }), ['here', 'last']);
 });
 
-test('a node whose disk lags reads its groups elsewhere, and here only if no other host answers', async () => {
+test('a node whose disk lags reads its own groups elsewhere', async () => {
   const router = {
     hosts: () => true,
     readsHere: () => false,
     hostsOf: () => ['peer'],
     barrier: async () => true,
   };
-  const readWith = (there: () => Promise<string>) =>
-    readGroups(
-      router,
-      { groups: [0], deadline: performance.now() + 4000 },
-      { here: async () => 'here', there },
-    );
-  assert.deepEqual(await readWith(async () => 'there'), ['there']);
-  assert.deepEqual(await readWith(down), ['here']);
+  const readers = { here: async () => 'here', there: async (node: string) => node };
+  const wanted = { groups: [0], deadline: performance.now() + 4000 };
+  assert.deepEqual(await readGroups(router, wanted, readers), ['peer']);
 });
 
 test('without any answer, the error names the group', async () => {
