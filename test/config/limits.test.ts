@@ -22,7 +22,7 @@ const LIMITS = { waitMs: 100, clientOf: ({ id }: { id: string }) => id };
 type Call = (client: ClientName) => unknown;
 
 function listings(): Call {
-  const router = { hosts: () => true, barrier: never };
+  const router = { hosts: () => true, readsHere: () => true, barrier: never };
   const listing = new Listing({ router, network: { handle() {} }, timeoutMs: 100 } as never);
   return (client) => listing.page(QUERY, 'linearizable', client);
 }

@@ -29,7 +29,7 @@ function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows
 test('a group without a leader or a host is an error', async () => {
   const others = (group: number): boolean => group !== 7;
   const leaderless = { ...ALONE.router, barrier: async (group: number) => others(group) };
-  for (const router of [leaderless, { ...ALONE.router, hosts: others }]) {
+  for (const router of [leaderless, { ...ALONE.router, hosts: others, readsHere: others }]) {
     await assert.rejects(open({ router }).page(), { code: 'raft_unavailable', message: /group 7/ });
   }
 });
