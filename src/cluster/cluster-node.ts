@@ -125,7 +125,7 @@ export class ClusterNode {
     this.self = { name: identity.name, storeId: identity.storeId, address, ...(config.zone === null ? {} : { zone: config.zone }) };
     this.view = new TopologyView(identity.name);
     this.meter = new DelayMeter({ now: () => performance.now(), disk: () => storage.stats() });
-    this.judge = new LagJudge({ now: () => performance.now(), logger });
+    this.judge = new LagJudge({ now: () => performance.now(), isStarting: () => this.health.ready().status === 'starting', logger });
     this.ticker = new Ticker({
       tickMs: TICK_MS,
       isIdle: () => this.host.isIdle,

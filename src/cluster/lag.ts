@@ -55,6 +55,8 @@ export interface Standing {
   /** Its disk is slow, whether or not those of its peers are faster. */
   readonly slow: boolean;
   readonly lag?: Lag | null;
+  /** It may be about to lag: its last sample was late, or is not compared yet. */
+  readonly isSuspect?: boolean;
   /** Its worst recent delays, with which its peers compare theirs. */
   readonly delays?: Delays;
 }
@@ -75,12 +77,12 @@ export const Fitness = {
 export type Fitness = (typeof Fitness)[keyof typeof Fitness];
 
 export function fitnessOf(standing: Standing | undefined, isReached: boolean): Fitness {
-  const { slow, lag, delays } = standing ?? {};
+  const { slow, lag, isSuspect, delays } = standing ?? {};
   const cause = causeOf(lag);
   if (cause === 'disk' && (delays?.disk ?? 0) > HANG_MS) return Fitness.hanging;
   if (!isReached) return Fitness.unreached;
   if (cause !== null) return Fitness.lagging;
-  return lag || slow ? Fitness.doubtful : Fitness.sound;
+  return lag || slow || isSuspect ? Fitness.doubtful : Fitness.sound;
 }
 
 /**
@@ -109,12 +111,14 @@ const UNREACHED_MS = 2000;
 const QUIET_MS_MIN = 10_000;
 /** After this much time as a sound node, the quiet time is the shortest again. */
 export const QUIET_MS_MAX = 600_000;
-/** Operators are told of a disk above this, even if no peer has a better one. It moves no leader. */
+/** A disk above this is reported even if no peer has a better one. It keeps leaders, but gets none. */
 const SLOW_DISK_MS = 250;
 
 interface LagJudgeOptions {
   /** Monotonic milliseconds. */
   readonly now: () => number;
+  /** A starting node still makes its links, so a missing one is no lag. */
+  readonly isStarting: () => boolean;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
 }
 
@@ -148,7 +152,9 @@ export class LagJudge {
 
   /** `current`: a sample of now, which has the delays that have begun since the last one. */
   standing(current: Sample): Required<Standing> {
-    return { slow: this.#hasSlowDisk, lag: this.#lag, delays: this.#worstDelays(current) };
+    const delays = this.#worstDelays(current);
+    const isSuspect = this.#comparisons.at(-1) !== null || delayBy('disk', current) > SLOW_DISK_MS;
+    return { slow: this.#hasSlowDisk, lag: this.#lag, isSuspect, delays };
   }
 
   get #isUnreached(): boolean {
@@ -185,6 +191,7 @@ export class LagJudge {
    * that has hit all nodes at once, and each node would take it for its own.
    */
   compare(sample: Sample, peers: readonly Standing[]): void {
+    if (sample.link === null) return;
     const delays = delaysOf(peers);
     const late = lateCause(sample, delays, LATE_MS_MIN);
     this.#comparisons = [...this.#comparisons, late].slice(-SAMPLES);
@@ -206,7 +213,8 @@ export class LagJudge {
   }
 
   #advance(): void {
-    const cause = this.#cause ?? (this.#isUnreached ? 'link' : null);
+    const hasLostLink = this.#isUnreached && !this.#options.isStarting();
+    const cause = this.#cause ?? (hasLostLink ? 'link' : null);
     const stateMs = this.#options.now() - (this.#changedAt ?? 0);
     if (cause !== null) this.#lagBy(cause, stateMs);
     else if (this.#lag?.state === 'lagging') this.#recover(this.#lag.cause);

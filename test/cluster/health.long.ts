@@ -75,7 +75,7 @@ describe('leader transfers', () => {
   const start = (node: MeshNode): void => {
     const view = new TopologyView(node.name);
     view.update(mesh.topology);
-    const transfers = new LeaderTransfers({ self: node.name, host: node.host, network: node.network, view, isReached: () => true, judge: new LagJudge({ now: () => performance.now(), logger: SILENT }), standingOf: () => undefined, logger: SILENT, now: () => performance.now() });
+    const transfers = new LeaderTransfers({ self: node.name, host: node.host, network: node.network, view, isReached: () => true, judge: new LagJudge({ now: () => performance.now(), isStarting: () => false, logger: SILENT }), standingOf: () => undefined, logger: SILENT, now: () => performance.now() });
     running.set(node, { transfers, timer: setInterval(() => transfers.round(mesh.topology), 250) });
   };
   const groups = [0, 1, 2, 3, 4, 5, 6, 7];

@@ -12,9 +12,10 @@ const FAST: Delays = { disk: 2, cpu: 0, link: 1 };
 const SILENT = { info: () => undefined, warn: () => undefined };
 
 /** Nodes that exchange their statuses once a second. Each has been fast for a while. */
-function cluster(size = 3) {
+function cluster(size = 3, isStarting = false) {
   let now = 0;
-  const newJudge = () => new LagJudge({ now: () => now, logger: SILENT });
+  const newJudge = () =>
+    new LagJudge({ now: () => now, isStarting: () => isStarting, logger: SILENT });
   const judges = Array.from({ length: size }, newJudge);
   /** Nodes without an argument are fast. `others` replaces the statuses of the peers. */
   const run = (seconds: number, delays: readonly Measured[] = [], others?: Standing[]): void => {
@@ -130,10 +131,28 @@ test('a node that has lost its links lags once it hears that its peers kept thei
 });
 
 test('a starting node does not lag', () => {
-  const { run, states } = cluster();
+  const { first, run, states } = cluster(3, true);
   run(1, [{ cpu: 3000, link: null }]);
-  run(1);
-  assert.equal(states()[0], null);
+  first.round(false);
+  run(5);
+  assert.deepEqual([states()[0], first.fitness], [null, Fitness.unreached]);
+});
+
+test('a node gets no leaders before its first comparison, after a late one, or during a long sync', () => {
+  const fresh = new LagJudge({ now: () => 0, isStarting: () => true, logger: SILENT });
+  const unlinked = { ...FAST, link: null, at: 0 };
+  fresh.note(unlinked);
+  fresh.compare(unlinked, []);
+  assert.equal(fresh.fitness, Fitness.doubtful);
+
+  const { first, run } = cluster();
+  const slow = { disk: 600 };
+  for (const delays of [[{ link: 100 }], [slow, slow, slow]]) {
+    run(1, delays);
+    assert.deepEqual([first.lag, first.fitness], [null, Fitness.doubtful]);
+    run(1);
+    assert.equal(first.fitness, Fitness.sound);
+  }
 });
 
 test('a node that some members do not reach lags after two seconds, and is the least fit', () => {

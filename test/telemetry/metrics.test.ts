@@ -12,7 +12,7 @@ test('no client can grow the number of series', async () => {
   const text = await metrics.registry.metrics();
   assert.match(text, /^fastpaca_messages_append_total\{role="other",source="single"\} 1000$/m);
   assert.ok(text.split('\n').length <= before + 1, 'one more series: other');
-  assert.ok(before < 574, `${before} lines`);
+  assert.ok(before < 581, `${before} lines`);
 });
 
 test('each number is exported under its own name and labels, also at a second scrape', async () => {

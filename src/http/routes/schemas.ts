@@ -1,5 +1,4 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
-import { LAG_CAUSES } from '../../cluster/index.ts';
 import { CONTENT_MEMBERS } from '../../messages/native-parts.ts';
 import { TOOL_MEMBERS } from '../../messages/native-parts.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../messages/message-limits.ts';
@@ -363,7 +362,7 @@ export const COMPONENTS: readonly Component[] = [
         contexts: { ...closed({ hot: count, cold: count }), type: ['object', 'null'], description: 'In its replicas. Null if it is unreachable, or of an older release.' },
         version: textOrNull,
         disk: { ...closed({ state: { type: 'string', enum: ['ok', 'slow', 'low', 'full'] }, used_bytes: count, free_bytes: count }), type: ['object', 'null'] },
-        lag: { ...closed({ state: { type: 'string', enum: ['lagging', 'recovering'] }, cause: { type: 'string', enum: LAG_CAUSES } }), type: ['object', 'null'], description: 'Lagging: far slower than its peers. Recovering: its leaders return after a quiet time. Otherwise null. Nodes before 0.5.0 omit it.' },
+        lag: { ...closed({ state: { type: 'string', enum: ['lagging', 'recovering'] }, cause: { type: 'string', enum: ['disk', 'cpu', 'link'] } }), type: ['object', 'null'], description: 'Lagging: far slower than its peers. Recovering: its leaders return after a quiet time. Otherwise null. Nodes before 0.5.0 omit it.' },
       })),
       groups: listOf(closed({
         id: count,

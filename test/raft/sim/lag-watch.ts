@@ -56,7 +56,7 @@ export class LagWatch {
     this.#world = world;
     this.#syncs = syncs;
     this.#meter = new DelayMeter({ now, disk: () => syncs.stats() });
-    this.judge = new LagJudge({ now, logger: { info: log, warn: log } });
+    this.judge = new LagJudge({ now, isStarting: () => false, logger: { info: log, warn: log } });
   }
 
   standingOf(peer: NodeId): Standing | undefined {
