@@ -17,13 +17,19 @@ import { newDirectory } from '../storage/stores.ts';
 
 const NODES = ['a', 'b', 'c'];
 
-/** `leaders`: a letter for each group, or `-`. `starts`: a digit for each node, or `-` if down. */
+/** `leaders`: a letter for each group, or `-`. `starts`: a digit for each node, `-` if down, or `~` if it lags. */
 function timelineOf(...steps: (readonly [second: number, leaders: string, starts: string])[]) {
   const timeline = new Timeline();
   for (const [second, leaders, starts] of steps) {
     const nodes = NODES.map((id, i) => {
       const isUp = starts[i] !== '-';
-      return { id, state: 'active', isUp, startedAt: isUp ? Number(starts[i]) : null };
+      return {
+        id,
+        state: 'active',
+        isUp,
+        lags: starts[i] === '~',
+        startedAt: Number(starts[i]) || null,
+      };
     });
     const groups = leaders.split('').map((leader, id) => {
       return { id, leader: leader === '-' ? null : leader, replicas: NODES };
@@ -53,6 +59,18 @@ test('an outage has its start and duration, and elections are folded into their 
     '10 c was unreachable for 60 s. 2 groups got another leader.',
     '10 Outage: 3 groups had no leader for 60 s.',
     '1 b restarted and was away for 69 s. 1 group got another leader.',
+  ]);
+});
+
+test('leaders that leave a lagging node, and return, are part of its lag', () => {
+  const { entries } = timelineOf(
+    [0, 'abc', '111'],
+    [5, 'aba', '11~'],
+    [40, 'aba', '111'],
+    [50, 'abc', '111'],
+  );
+  assert.deepEqual(textsOf(entries), [
+    '5 c lagged behind its peers for 35 s. 1 group got another leader.',
   ]);
 });
 

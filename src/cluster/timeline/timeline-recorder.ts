@@ -18,6 +18,7 @@ import {
   type DiskSample,
 } from '../restart-and-disk-advice.ts';
 import { backupEvents } from '../backup-records.ts';
+import { causeOf, type Lag } from '../lag.ts';
 import type { NodeStatus, PeerStatuses } from '../peer-status.ts';
 import { loadTimeline, saveTimeline, validEntries } from './timeline-file.ts';
 import { eventsOf, withPeers } from './timeline-text.ts';
@@ -49,7 +50,11 @@ interface RecorderOptions {
 }
 
 interface Description {
-  readonly nodes: readonly { readonly id: NodeId; readonly state: string }[];
+  readonly nodes: readonly {
+    readonly id: NodeId;
+    readonly state: string;
+    readonly lag?: Lag | null;
+  }[];
   readonly groups: Observation['groups'];
 }
 
@@ -96,9 +101,15 @@ export class Recorder {
     this.isRecording ||= isStuck || isReady();
     if (this.isRecording) {
       const linked = statuses.linked();
-      const seen = nodes.map(({ id, state }) => {
+      const seen = nodes.map(({ id, state, lag }) => {
         const isUp = id === self || network.isUp(id);
-        return { id, state, isUp, startedAt: linked.get(id)?.startedAt ?? null };
+        return {
+          id,
+          state,
+          isUp,
+          lags: causeOf(lag) !== null,
+          startedAt: linked.get(id)?.startedAt ?? null,
+        };
       });
       // A start without any leader has been an outage from its beginning.
       if (isStuck && groups.every(({ leader }) => leader === null)) {

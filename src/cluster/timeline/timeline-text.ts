@@ -13,6 +13,7 @@ const EVENT_KINDS = {
   down: 'unreachable',
   restarted: 'restart',
   stopped: 'restart',
+  lag: 'election',
   election: 'election',
   move: 'move',
   joined: 'membership',
@@ -84,10 +85,10 @@ function withFullStop(all: readonly Entry[], stops: readonly Entry[], groups: nu
   return [...all.filter((one) => !parts.includes(one)), joined];
 }
 
-/** The latest first. An election around the absence of a node is part of that event. */
+/** The latest first. An election around the absence or lag of a node is part of that event. */
 export function eventsOf(entries: readonly Entry[], now: number): TimelineEvent[] {
   const sorted = entries.toSorted((a, b) => b.at - a.at);
-  const causes = sorted.filter(isAbsence);
+  const causes = sorted.filter((entry) => isAbsence(entry) || entry.kind === 'lag');
   const elected = new Map<Entry, number>();
   const shown = sorted.filter((entry) => {
     if (entry.kind !== 'election') return true;
@@ -131,6 +132,8 @@ function textOf({ kind, node, at, until, groups, isExact }: Entry, now: number):
       return isExact
         ? `${node} restarted and was away for ${time}.`
         : `${node} restarted after an abrupt stop and was away for ${time}.`;
+    case 'lag':
+      return `${node} ${until === null ? 'has lagged' : 'lagged'} behind its peers for ${time}.`;
     case 'election':
       return electionOf(groups);
     case 'move':

@@ -1,5 +1,5 @@
 /**
- * Timeline of the cluster as this node sees it: outages, absent nodes, elections and moves.
+ * Timeline of the cluster as this node sees it: outages, absent or lagging nodes, elections and moves.
  * It compares each description of the cluster with the one before, and has no clock and no IO.
  */
 import type { GroupId, NodeId } from '../../../raft/types.ts';
@@ -14,6 +14,7 @@ export const ENTRY_KINDS = [
   'down',
   'restarted',
   'stopped',
+  'lag',
   'election',
   'move',
   'joined',
@@ -42,6 +43,7 @@ export interface Observation {
     readonly id: NodeId;
     readonly state: string;
     readonly isUp: boolean;
+    readonly lags: boolean;
     /** Start of its process; null if it is not known. */
     readonly startedAt: number | null;
   }[];
@@ -85,18 +87,24 @@ export class Timeline {
   }
 
   private observeNodes({ nodes }: Observation, now: number): void {
-    for (const { id, isUp, startedAt } of nodes) {
-      const open = this.open('down', id);
-      if (!isUp && open === undefined) this.add('down', id, now, null);
-      if (isUp && open !== undefined) this.end(open, now);
+    for (const { id, isUp, lags, startedAt } of nodes) {
+      this.track('down', id, !isUp, now);
+      this.track('lag', id, lags, now);
       if (startedAt === null) continue;
       if ((this.starts.get(id) ?? startedAt) !== startedAt) this.markRestart(id, startedAt, now);
       this.starts.set(id, startedAt);
     }
     for (const entry of this.entries) {
-      if (entry.kind !== 'down' || entry.until !== null) continue;
+      if (entry.node === '' || entry.until !== null) continue;
       if (!nodes.some(({ id }) => id === entry.node)) this.end(entry, now);
     }
+  }
+
+  /** Keeps an entry open for as long as its condition holds. */
+  private track(kind: EntryKind, node: NodeId, holds: boolean, now: number): void {
+    const open = this.open(kind, node);
+    if (holds && open === undefined) this.add(kind, node, now, null);
+    if (!holds && open !== undefined) this.end(open, now);
   }
 
   /** The status of a node arrives after its link, so its absence may have ended already. */
