@@ -12,7 +12,8 @@
  *                one of over a second                     without this node
  *   recovering   when the node no longer lags             stay where they are
  *
- * A node also lags once it has lacked a link to a running member for two seconds.
+ * A node also lags once it has lacked a link to a running member for two seconds. The state gives a
+ * node's `Fitness`, by which leader-transfers.ts chooses among the replicas of a group.
  *
  * Example: all disks sync in 2 ms, until this node's takes 300 ms. Five seconds later it lags. When
  * its disk is fast again, it recovers for 10 s. If it lags again after its leaders have returned,
@@ -20,6 +21,27 @@
  * been late.
  */
 import type { Logger } from '../telemetry/log.ts';
+
+/** The delay of a lost link, and of whatever was not measured. No delay counts as longer. */
+export const UNKNOWN_MS = 60_000;
+/** Shorter delays are never late, however fast the peers are. */
+const LATE_MS_MIN = 50;
+/** One late sample above this is enough. */
+export const HANG_MS = 1000;
+const FACTOR = 4;
+const SAMPLES = 8;
+const LATE_SAMPLES_MIN = 5;
+/** A hang counts for this long: a lost link can be compared only once a link is up again. */
+const HANG_MEMORY_MS = 2500;
+/** Longer than HANG_MEMORY_MS, so that a hang of all nodes is forgotten by none before the others. */
+const WORST_MEMORY_MS = 5000;
+/** Statuses list a dead member for a second longer, so a missing link counts only after this time. */
+const UNREACHED_MS = 2000;
+const QUIET_MS_MIN = 10_000;
+/** After this much time as a sound node, the quiet time is the shortest again. */
+export const QUIET_MS_MAX = 600_000;
+/** A disk above this is reported even if no peer has a better one. It keeps leaders, but gets none. */
+const SLOW_DISK_MS = 250;
 
 /** In the order in which they are blamed. */
 export const LAG_CAUSES = ['disk', 'cpu', 'link'] as const;
@@ -63,8 +85,8 @@ export interface Standing {
 
 /**
  * How well a node would lead; more is better. A hanging leader serves nobody. An unreached one lacks
- * a link to a member that is up, and so cannot serve that member's callers. Only a sound node gets
- * its leaders back.
+ * a link to a member that is up, and so cannot serve that member's callers. A doubtful one is
+ * recovering, suspect or has a slow disk: it keeps its leaders, but only a sound node gets them back.
  */
 export const Fitness = {
   hanging: 0,
@@ -92,27 +114,6 @@ export function fitnessOf(standing: Standing | undefined, isReached: boolean): F
 export function needsProbe({ disk }: Sample, peers: readonly Standing[]): boolean {
   return (disk ?? 0) > LATE_MS_MIN || peers.some(({ slow }) => slow);
 }
-
-/** The delay of a lost link, and of whatever was not measured. No delay counts as longer. */
-export const UNKNOWN_MS = 60_000;
-/** Shorter delays are never late, however fast the peers are. */
-const LATE_MS_MIN = 50;
-/** One late sample above this is enough. */
-export const HANG_MS = 1000;
-const FACTOR = 4;
-const SAMPLES = 8;
-const LATE_SAMPLES_MIN = 5;
-/** A hang counts for this long: a lost link can be compared only once a link is up again. */
-const HANG_MEMORY_MS = 2500;
-/** Longer than HANG_MEMORY_MS, so that a hang of all nodes is forgotten by none before the others. */
-const WORST_MEMORY_MS = 5000;
-/** Statuses list a dead member for a second longer, so a missing link counts only after this time. */
-const UNREACHED_MS = 2000;
-const QUIET_MS_MIN = 10_000;
-/** After this much time as a sound node, the quiet time is the shortest again. */
-export const QUIET_MS_MAX = 600_000;
-/** A disk above this is reported even if no peer has a better one. It keeps leaders, but gets none. */
-const SLOW_DISK_MS = 250;
 
 interface LagJudgeOptions {
   /** Monotonic milliseconds. */
