@@ -509,6 +509,13 @@ export class Raft {
     if (this.#role === 'follower') this.#leader = NONE;
   }
 
+  /** Leader: steps down after `electionTicks` unless a majority answers. Until then it takes writes that may never commit. */
+  checkQuorumSoon(): void {
+    if (this.#role !== 'leader') return;
+    this.#members.takeActiveQuorum(this.id);
+    this.#electionElapsed = this.#silenceTicks - this.#options.electionTicks;
+  }
+
   #mayCampaign(): boolean {
     return this.#members.isVoter(this.id) && !this.#log.hasSnapshot && !this.#hasUnappliedConfChange();
   }

@@ -730,6 +730,16 @@ describe('host: failures', () => {
     assert.equal(leader.status().progress.find(({ replica }) => replica === 2)?.state, 'replicate');
   });
 
+  it('steps down within an election timeout once it has lost the links to a majority', () => {
+    const leadsAfter = (...down: string[]): boolean => {
+      const bench = leading();
+      for (const node of down) bench.host.peerDown(node);
+      for (let tick = 0; tick < HOST_DEFAULTS.electionTicks; tick++) bench.tick();
+      return bench.host.isLeader(GROUP);
+    };
+    assert.deepEqual([leadsAfter('n2'), leadsAfter('n2', 'n3')], [true, false]);
+  });
+
   it('compacts entries that every member has, up to the durable applied index', () => {
     const bench = alone({ compactEntriesMin: 5, compactTicks: 1 });
     for (let i = 0; i < 20; i++) bench.propose(`p${i}`);

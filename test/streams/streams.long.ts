@@ -353,8 +353,8 @@ describe('three nodes', () => {
     process.kill(pid, 'SIGSTOP');
     try {
       for (let i = 0; i < 30; i++) await until('a message to be taken', async () => (await call(`${a}/v1/contexts/frozen/messages`, 'POST', { message: message(noise(20_000)) })).status === 201);
-      // The others drop the log that the frozen node would need.
-      await new Promise((resolve) => setTimeout(resolve, 2500));
+      // The others drop the log that the frozen node would need, after two checks of the quorum and a compaction.
+      await new Promise((resolve) => setTimeout(resolve, 5500));
     } finally {
       process.kill(pid, 'SIGCONT');
     }
