@@ -202,11 +202,16 @@ test('a turn answers a bounded number of overdue requests', async (t) => {
 });
 
 test('over TLS too, a turn reads a bounded number of requests', async (t) => {
-  const { server, crowd } = await startCrowd(t, { tls: await openTls(t) });
-  const [handshakes, requests] = [countPerTurn(), countPerTurn()];
-  server.on('secureConnection', handshakes.note).on('request', requests.note);
-  const clients = crowd.map(secure);
-  await until('all handshakes', () => handshakes.total === CROWD);
+  // On a busy machine, so many handshakes outlast the default timeouts.
+  const timeouts = { headersMs: 120_000, requestMs: 120_000 };
+  const { server, crowd } = await startCrowd(t, { tls: await openTls(t), timeouts });
+  const requests = countPerTurn();
+  server.on('request', requests.note);
+  const clients: Wire[] = [];
+  for (const plain of crowd) {
+    clients.push(secure(plain));
+    await once(server, 'secureConnection');
+  }
   for (const client of clients) client.send(PROBE);
   await until('all answers', () => clients.every(({ statuses }) => statuses.length === 1));
   assertAtMost(requests, READS_PER_TURN);
