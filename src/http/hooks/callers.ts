@@ -17,6 +17,7 @@ import { storedId } from '../../contexts/index.ts';
 import { invalid } from '../../base/validation.ts';
 import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
+import type { ClientName } from '../../base/fair-queue.ts';
 import { modelApiOf } from '../upstream-calls.ts';
 import { bearerOf, checking } from './guards.ts';
 import { assertContext, assertMayCall, describeCall, forbidden, lastingOf } from './rights.ts';
@@ -71,6 +72,14 @@ export function clientOf(request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip
   return isUser(request.grant) ? `tenant ${tenant}\n${client}` : `tenant ${tenant}`;
 }
 
+/** `name` as a ClientName, which throws once the caller has disconnected. */
+export function whileConnected({ raw: { socket } }: FastifyRequest, name: string): ClientName {
+  return () => {
+    if (!socket.destroyed) return name;
+    throw new ApiError('invalid_request', 'The client disconnected before its answer was ready.');
+  };
+}
+
 export function isUser({ via }: Grant): boolean {
   return via === 'token' || via === 'jwt';
 }
@@ -122,7 +131,8 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
     request.arrivedAt = performance.now();
     const refuse = (error: unknown): void => void (request.failure = error as Error);
     try {
-      const found = authenticator.identify(credentialOf(request), () => networkOf(request.ip));
+      const address = (): string => whileConnected(request, networkOf(request.ip))();
+      const found = authenticator.identify(credentialOf(request), address);
       if (found instanceof Promise) {
         const accepted = found.then((grant) => accept(request, grant));
         return void accepted.catch(refuse).then(() => done());
