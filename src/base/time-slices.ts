@@ -21,6 +21,8 @@ export const JOBS = ' jobs';
 export const SHARED = {
   costs: ' costs',
   changes: ' changes',
+  feeds: ' feeds',
+  scans: ' scans',
   indexes: ' indexes',
   replays: ' replays',
   entries: ' entries',

@@ -3,10 +3,13 @@ export { GroupRead, type GroupRouter, readGroups, readHostedGroups } from './all
 export { type Account, countUncovered, emptyAccount } from './bill/accounts.ts';
 export { Bill, renderSum } from './bill/bill.ts';
 export { DailySpend } from './bill/daily-spend.ts';
-export { type Bookmark, type Followed, FROM_NOW, type Place } from './changes/feed-cursor.ts';
+export { FROM_NOW, isFollowed } from './changes/feed-cursor.ts';
+export type { Bookmark, Followed, Place } from './changes/feed-cursor.ts';
 export { Changes, type ChangesPage, type ChangesQuery, renderChange } from './changes/changes.ts';
 export { RecentChanges } from './changes/recent.ts';
-export type { Change, LiveChange, LiveGroup } from './changes/replica-changes.ts';
+export { ReaderIndex } from './changes/reader-index.ts';
+export type { LiveGroup } from './changes/replica-changes.ts';
+export { type Change, type LiveChange, reportOf } from './changes/report.ts';
 export { eraseFamily } from './erase-family.ts';
 export { Indexes } from './indexes/indexes.ts';
 export { cursorAfter, Listing } from './listing.ts';

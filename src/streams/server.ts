@@ -153,6 +153,8 @@ export class StreamServer {
     const { api } = this;
     if (api === null) throw new Error('mount must be called before the first upgrade');
     this.upgrades.set(request, head);
+    // Until `ws` has the socket, nothing else notices that its client has left.
+    socket.once('end', () => this.sinks.has(socket) || socket.destroy());
     openResponse(socket, (response) => api.routing(request, response));
   }
 

@@ -6,7 +6,8 @@ import { createCipheriv, createDecipheriv, hash, randomBytes } from 'node:crypto
 import { list, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
 import { GROUP_COUNT } from '../../base/constants.ts';
 import { RESERVED_MS, storedId, tenantOf } from '../../contexts/index.ts';
-import { isCursorOf, readCursor, writeCursor, type ListSelection } from '../../queries/index.ts';
+import { isCursorOf, isInScope, readCursor, writeCursor } from '../../queries/index.ts';
+import type { ListSelection } from '../../queries/index.ts';
 
 const CIPHER = 'aes-256-gcm';
 const IV_BYTES = 12;
@@ -45,6 +46,11 @@ const BOOKMARK_ROW = row(
     completeAt: UINT,
   }),
 );
+
+/** By its id alone. The prefix of the contexts without a tenant is also that of all others. */
+export function isFollowed(followed: Followed, context: string): boolean {
+  return isInScope(followed, context) && tenantOf(context) === tenantOf(followed.prefix);
+}
 
 export function newBookmark(place: Place, nowMs: number): Bookmark {
   const places = Array.from({ length: GROUP_COUNT }, () => place);

@@ -11,8 +11,8 @@ import { created, TOMBSTONE, user } from '../../support/contexts-fixture.ts';
 import { DAY_MS } from '../../../src/base/time.ts';
 import { until } from '../../support/mesh.ts';
 import { ROUNDS } from '../../support/seed.ts';
-import { PageReader, StreamReader, Streams, type Reader } from './readers.ts';
-import { EVERYTHING, idsIn, labelled, said, Site, USED_GROUPS } from './site.ts';
+import { PageReader, StreamReader, withStreams, type Reader, type Streams } from './readers.ts';
+import { EVERYTHING, idsIn, labelled, said, type Site, USED_GROUPS } from './site.ts';
 
 const TENANTS = ['', 'acme'];
 const IDS = TENANTS.flatMap((tenant) =>
@@ -246,17 +246,6 @@ class Story {
   }
 }
 
-async function withStreams(work: (site: Site, streams: Streams) => Promise<void>): Promise<void> {
-  const site = await Site.open();
-  const streams = new Streams(site);
-  try {
-    await work(site, streams);
-  } finally {
-    streams.close();
-    await site.close();
-  }
-}
-
 test('the copy of every reader ends equal to the store', async () => {
   const events = fc.array(event, { minLength: 150, maxLength: 150 });
   const property = fc.asyncProperty(events, (all) =>
@@ -327,10 +316,11 @@ test('a stream has more for as long as a group is delayed', () =>
 test('a stream that has been behind for two days ends, and its cursor begins again', () =>
   withStreams(async (site, streams) => {
     const reader = await streams.open(EVERYTHING, null);
+    await until('a batch', () => streams.batches > 0);
     reader.stall();
-    site.run(CROWD[0] ?? '', said());
+    for (const id of CROWD) site.run(id, said());
     const due = streams.batches + 2;
-    await until('a batch with that change', () => streams.batches >= due);
+    await until('a batch that lacks some changes', () => streams.batches >= due);
     site.now += 3 * DAY_MS;
     await reader.advance();
     await until('the end of the stream', () => reader.isClosed);

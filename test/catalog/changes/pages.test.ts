@@ -117,8 +117,10 @@ for (const error of [new VoidRowsError(), new RangeError('group 0 is not on this
       const page = await site.page(cursor, EVERYTHING, node);
       assert.deepEqual([idsOf(page), page.isDelayed], [IDS.slice(1), true]);
       site.removed.clear();
-      const { groups } = await site.nodes[node].live(bookmark.places);
-      assert.deepEqual([groups.has(0), groups.size], [false, GROUP_COUNT - 1]);
+      const groups: number[] = [];
+      const wanted = bookmark.places.map((place, group) => ({ group, place }));
+      await site.nodes[node].live(wanted, (some) => groups.push(...some.map(({ group }) => group)));
+      assert.deepEqual([groups.includes(0), groups.length], [false, GROUP_COUNT - 1]);
     }
   });
 }

@@ -4,7 +4,9 @@ import type { ChangesQuery } from '../../../src/catalog/index.ts';
 import { plainId } from '../../../src/contexts/index.ts';
 import { ChangeStreams } from '../../../src/streams/change-streams.ts';
 import { BUFFERED_BYTES_MAX, type Sink, type SinkOwner } from '../../../src/streams/sinks.ts';
-import type { Site } from './site.ts';
+import { Site } from './site.ts';
+
+const TICK_MS = 50;
 
 export interface Report {
   readonly version: number;
@@ -54,11 +56,20 @@ export class PageReader implements Reader {
 export class StreamReader implements Reader, Sink {
   readonly encoding = 'sse';
   readonly copy = new Map<string, Report>();
-  bufferedBytes = 0;
+  /** Counts how often its stream has asked for `bufferedBytes`, as it does before any work. */
+  looks = 0;
+  /** Ids of all `changed` frames. */
+  readonly reported: string[] = [];
   cursor = '';
   hasMore = false;
   isClosed = false;
   #owner: SinkOwner | null = null;
+  #bufferedBytes = 0;
+
+  get bufferedBytes(): number {
+    this.looks++;
+    return this.#bufferedBytes;
+  }
 
   attach(owner: SinkOwner): void {
     this.#owner = owner;
@@ -68,8 +79,9 @@ export class StreamReader implements Reader, Sink {
     for (const [, json = ''] of bytes.toString().matchAll(/^data: (.*)$/gm)) {
       const frame = JSON.parse(json) as Frame;
       if (frame.type === 'cursor') [this.cursor, this.hasMore] = [frame.cursor, frame.has_more];
-      if (frame.type === 'changed')
-        this.copy.set(frame.id, { version: frame.version, status: frame.status, left: frame.left });
+      if (frame.type !== 'changed') continue;
+      this.reported.push(frame.id);
+      this.copy.set(frame.id, { version: frame.version, status: frame.status, left: frame.left });
     }
   }
 
@@ -82,12 +94,12 @@ export class StreamReader implements Reader, Sink {
 
   /** The client stops reading. */
   stall(): void {
-    this.bufferedBytes = BUFFERED_BYTES_MAX;
+    this.#bufferedBytes = BUFFERED_BYTES_MAX;
   }
 
   async advance(): Promise<void> {
-    if (this.bufferedBytes === 0) return;
-    this.bufferedBytes = 0;
+    if (this.#bufferedBytes === 0) return;
+    this.#bufferedBytes = 0;
     this.#owner?.drained();
   }
 }
@@ -104,6 +116,7 @@ export class Streams {
   duringPage = async (): Promise<void> => undefined;
   readonly #site: Site;
   readonly #streams: ChangeStreams;
+  readonly #ticker = setInterval(() => this.#streams.tick(performance.now()), TICK_MS);
 
   constructor(site: Site) {
     const [node] = site.nodes;
@@ -117,21 +130,39 @@ export class Streams {
           return page;
         },
         isOutdated: (bookmark) => node.isOutdated(bookmark),
+        now: () => node.now(),
         cursorOf: (...position) => node.cursorOf(...position),
-        live: (places) => node.live(places).finally(() => this.batches++),
+        live: (...read) => node.live(...read).finally(() => this.batches++),
       },
       feedFailed: (error) => this.failures.push(error),
     });
   }
 
   async open(query: ChangesQuery, cursor: string | null): Promise<StreamReader> {
+    return this.openWith(query, await this.#site.page(cursor, query));
+  }
+
+  openWith(query: ChangesQuery, page: Awaited<ReturnType<Site['page']>>): StreamReader {
     const reader = new StreamReader();
-    const page = await this.#site.page(cursor, query);
     this.#streams.open(reader, { query, client: () => 'client', isReset: page.isReset, page });
     return reader;
   }
 
   close(): void {
+    clearInterval(this.#ticker);
     this.#streams.closeAll('the test has ended');
+  }
+}
+
+export async function withStreams(
+  work: (site: Site, streams: Streams) => Promise<void>,
+): Promise<void> {
+  const site = await Site.open();
+  const streams = new Streams(site);
+  try {
+    await work(site, streams);
+  } finally {
+    streams.close();
+    await site.close();
   }
 }

@@ -55,6 +55,12 @@ export class Site {
   readonly leaderless = new Set<number>();
   /** Groups whose replica has left its node. */
   readonly removed = new Set<number>();
+  /** Nodes that take requests and never answer. */
+  readonly hanging = new Set<string>();
+  /** Work of both nodes. A visit is any read of a replica, of its rows or of its indexes. */
+  readonly counts = { barriers: 0, visits: 0 };
+  /** Runs in each barrier. */
+  duringBarrier = async (_group: number): Promise<void> => undefined;
   now = 1_750_000_000_000;
   clusterId = 'first';
   format = COMMAND_FORMAT;
@@ -111,10 +117,10 @@ export class Site {
   }
 
   /** One page, as the route reads it. */
-  async page(cursor: string | null, query = EVERYTHING, node: 0 | 1 = 0) {
+  async page(cursor: string | null, query = EVERYTHING, node: 0 | 1 = 0, client = () => 'client') {
     const changes = this.nodes[node];
     const { bookmark, isReset } = changes.start(cursor, query);
-    const page: ChangesPage = await changes.page(bookmark, query, () => 'client');
+    const page: ChangesPage = await changes.page(bookmark, query, client);
     return { ...page, isReset, cursor: changes.cursorOf(page.bookmark, query) };
   }
 
@@ -136,21 +142,29 @@ export class Site {
   #node(self: number): Changes {
     const { storage } = this;
     const isUsed = (group: number): boolean => group < USED_GROUPS.length;
+    const visit = <T>(result: T): T => {
+      this.counts.visits++;
+      return result;
+    };
     return new Changes({
       rows: {
-        get: (group, ...row) => (isUsed(group) ? storage.get(group, ...row) : undefined),
+        get: (group, ...row) => visit(isUsed(group) ? storage.get(group, ...row) : undefined),
         contexts: async (group, range) => (isUsed(group) ? storage.contexts(group, range) : []),
         contextsOfTerm: (...read) => storage.contextsOfTerm(...read),
-        keys: (...read) => storage.keys(...read),
+        keys: (...read) => visit(storage.keys(...read)),
       },
-      indexes: this.indexes,
+      indexes: { update: (groups) => this.indexes.update(groups.map(visit)) },
       recent: this.recent,
-      appliedIndex: (group) => this.#appliedIndex(group),
+      appliedIndex: (group) => visit(this.#appliedIndex(group)),
       router: {
         hosts: (group) => group % 2 === self && !this.removed.has(group),
         readsHere: (group) => group % 2 === self && !this.removed.has(group),
         hostsOf: (group) => (group % 2 === self ? [] : [String(group % 2)]),
-        barrier: async () => true,
+        barrier: async (group) => {
+          this.counts.barriers++;
+          await this.duringBarrier(group);
+          return true;
+        },
       },
       network: this.#network(self),
       isLed: (group) => !this.leaderless.has(group),
@@ -165,6 +179,7 @@ export class Site {
       isUp: () => true,
       handle: (kind, handler) => void this.#handlers.set(`${self} ${kind}`, handler),
       request: (...[node, kind, body, , done]) => {
+        if (this.hanging.has(node)) return;
         const handler = this.#handlers.get(`${node} ${kind}`) ?? assert.fail();
         const reply = (answer: Uint8Array): void => done(null, answer);
         void handler(body, reply)?.then(reply);

@@ -1,0 +1,103 @@
+/**
+ * Finds the readers that a change may concern, without looking at the others. It may find too many:
+ * `reportOf` decides.
+ *
+ * A change concerns a reader only if it passes each of its filters, so one filter is enough to find
+ * it. The reader is filed under the filter that the fewest others are filed under. In a crowd that
+ * shares `metadata.app`, that is each person's own prefix or `user`.
+ */
+import { alternativesOf, personAmong, personHash } from '../../contexts/index.ts';
+import { storedId, tenantOf } from '../../contexts/index.ts';
+import { isWholeTenant } from '../../queries/index.ts';
+import type { Followed } from './feed-cursor.ts';
+import type { LiveChange } from './report.ts';
+
+type Facts = Pick<LiveChange, 'context' | 'status' | 'terms' | 'departed'>;
+
+/** A reader's entries for one of its filters. The first key is the most telling. */
+interface Filing<Reader> {
+  readonly table: Map<Key, Set<Reader>>;
+  readonly keys: readonly Key[];
+}
+
+/** A stored prefix, a stored term, or the hash of a person who has departed. */
+type Key = string | number;
+
+/** Terms of a purge, and of a purge that has not noted who departed. Real terms are JSON. */
+const PURGED = 'purged';
+const UNNOTED = 'unnoted';
+
+export class ReaderIndex<Reader> {
+  /** An id counts as a prefix. */
+  readonly #byPrefix = new Map<Key, Set<Reader>>();
+  readonly #byTerm = new Map<Key, Set<Reader>>();
+  readonly #filings = new Map<Reader, Filing<Reader>>();
+
+  /** False if the id of a context is enough to find all its readers. */
+  get needsTerms(): boolean {
+    return this.#byTerm.size > 0;
+  }
+
+  add(reader: Reader, followed: Followed): void {
+    const crowdOf = ({ table, keys: [first = ''] }: Filing<Reader>) => table.get(first)?.size ?? 0;
+    const filing = this.#filingsOf(followed).reduce((a, b) => (crowdOf(b) < crowdOf(a) ? b : a));
+    const { table, keys } = filing;
+    for (const key of keys) table.set(key, (table.get(key) ?? new Set()).add(reader));
+    this.#filings.set(reader, filing);
+  }
+
+  delete(reader: Reader): void {
+    const filing = this.#filings.get(reader);
+    if (filing === undefined) return;
+    this.#filings.delete(reader);
+    for (const key of filing.keys) {
+      const readers = filing.table.get(key);
+      readers?.delete(reader);
+      if (readers?.size === 0) filing.table.delete(key);
+    }
+  }
+
+  /** A reader may come more than once. */
+  readersOf(changes: readonly Facts[]): Reader[] {
+    const found = new Set<Set<Reader> | undefined>();
+    for (const change of changes) {
+      for (const prefix of prefixesOf(change.context)) found.add(this.#byPrefix.get(prefix));
+      for (const key of termKeysOf(change)) found.add(this.#byTerm.get(key));
+    }
+    return [...found].flatMap((readers) => [...(readers ?? [])]);
+  }
+
+  /** Only the readers that are filed by id. */
+  readersById(context: string): Reader[] {
+    return prefixesOf(context).flatMap((prefix) => [...(this.#byPrefix.get(prefix) ?? [])]);
+  }
+
+  #filingsOf(followed: Followed): Filing<Reader>[] {
+    const { prefix, patterns, terms } = followed;
+    const tenant = tenantOf(prefix);
+    const person = personAmong(terms);
+    const gone =
+      person === null
+        ? [storedId(tenant, PURGED)]
+        : [personHash(tenant, person), storedId(tenant, UNNOTED)];
+    const table = this.#byTerm;
+    const byTerm = terms.map((term) => ({ table, keys: [...alternativesOf(term), ...gone] }));
+    if (terms.length > 0 && isWholeTenant(followed)) return byTerm;
+    const keys = patterns === undefined ? [prefix] : [...patterns.prefixes, ...patterns.ids];
+    return [{ table: this.#byPrefix, keys }, ...byTerm];
+  }
+}
+
+/** From the prefix of its tenant up to the whole id. */
+function prefixesOf(context: string): string[] {
+  const prefixes = [];
+  for (let end = storedId(tenantOf(context), '').length; end <= context.length; end++)
+    prefixes.push(context.slice(0, end));
+  return prefixes;
+}
+
+function termKeysOf({ context, status, terms, departed }: Facts): Key[] {
+  const tenant = tenantOf(context);
+  const purged = status === 'purged' ? [storedId(tenant, PURGED)] : [];
+  return [...terms, ...purged, ...(departed ?? [storedId(tenant, UNNOTED)])];
+}

@@ -1,0 +1,202 @@
+/** Readers of the feed share their work: a further one adds no barrier, and visits no idle group. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { GROUP_COUNT } from '../../../src/base/constants.ts';
+import type { ChangesQuery } from '../../../src/catalog/index.ts';
+import { metadataTerm, personTerm, storedId } from '../../../src/contexts/index.ts';
+import type { Command } from '../../../src/contexts/index.ts';
+import { PURGE } from '../../contexts/models/restores.ts';
+import { until } from '../../support/mesh.ts';
+import { ROUNDS } from '../../support/seed.ts';
+import { withStreams, type Streams } from './readers.ts';
+import { EVERYTHING, idIn, idsIn, labelled, said, type Site, USED_GROUPS } from './site.ts';
+
+const READERS = 100;
+const APP = metadataTerm('app', 'chat') ?? assert.fail();
+const OTHERS = USED_GROUPS.flatMap((group) => idsIn(group, 20, { prefix: 'other' }));
+
+/** The feed of one person. Her contexts have her name as their prefix. */
+const FEEDS: Record<string, (person: string) => ChangesQuery> = {
+  user: (person) => ({ ...EVERYTHING, terms: [personTerm(person)] }),
+  prefix: (person) => ({ ...EVERYTHING, prefix: `${person}/` }),
+  patterns: (person) => ({ ...EVERYTHING, patterns: { prefixes: [`${person}/`], ids: ['hall'] } }),
+  'a common term and a rare one': (person) => ({ ...EVERYTHING, terms: [APP, personTerm(person)] }),
+  tenant: () => ({ ...EVERYTHING, prefix: storedId('acme', '') }),
+};
+
+function queriesOf(feedOf: (person: string) => ChangesQuery): ChangesQuery[] {
+  return Array.from({ length: READERS }, (_, i) => feedOf(`u${i}`));
+}
+
+function write(site: Site, context: string, person: string): void {
+  site.run(context, labelled({ app: 'chat' }));
+  site.run(context, said(person));
+}
+
+async function counted(site: Site, work: () => Promise<unknown>) {
+  Object.assign(site.counts, { barriers: 0, visits: 0 });
+  await work();
+  return { ...site.counts };
+}
+
+async function afterBatches(streams: Streams, count: number): Promise<void> {
+  const due = streams.batches + count;
+  await until('further batches', () => streams.batches >= due);
+}
+
+for (const [name, feedOf] of Object.entries(FEEDS)) {
+  for (const source of ['memory', 'the indexes']) {
+    test(`feeds that open together share barriers and visits: by ${name}, from ${source}`, () =>
+      withStreams(async (site) => {
+        const queries = queriesOf(feedOf);
+        const firsts = await Promise.all(queries.map((query) => site.page(null, query)));
+        for (const id of OTHERS) write(site, id, 'somebody');
+        if (source !== 'memory') site.forgetRecent();
+        const { barriers, visits } = await counted(site, async () => {
+          const again = queries.map((query, i) => site.page(firsts[i]?.cursor ?? '', query));
+          for (const page of await Promise.all(again))
+            assert.deepEqual([page.changes, page.hasMore, page.isDelayed], [[], false, false]);
+        });
+        assert.ok(barriers <= 2 * GROUP_COUNT, `${barriers} barriers`);
+        assert.ok(visits <= 2 * GROUP_COUNT + 10 * OTHERS.length, `${visits} visits`);
+      }));
+  }
+
+  test(`idle feeds cost nothing, and a change costs its readers alone: by ${name}`, () =>
+    withStreams(async (site, streams) => {
+      const readers = await Promise.all(queriesOf(feedOf).map((one) => streams.open(one, null)));
+      const own = await streams.open(FEEDS['user']?.('ada') ?? assert.fail(), null);
+      await afterBatches(streams, 2);
+      for (const reader of readers) reader.looks = 0;
+      const { batches } = streams;
+      const idle = await counted(site, () => afterBatches(streams, 2));
+      assert.equal(idle.barriers, 0);
+      assert.ok(idle.visits <= (streams.batches - batches + 1) * GROUP_COUNT, `${idle.visits}`);
+      write(site, idIn(0, 'ada/'), 'ada');
+      await until('her change', () => own.copy.size === 1);
+      await afterBatches(streams, 1);
+      // The first reader of a common term may be found by that term.
+      assert.ok(readers.filter(({ looks }) => looks > 0).length <= 1);
+    }));
+}
+
+test('a page in a crowd is the page that its reader gets alone', async () => {
+  const people = ['ada', 'bob', 'cy'];
+  const ids = people.flatMap((person) => USED_GROUPS.map((group) => idIn(group, `${person}/`)));
+  const queries = [EVERYTHING, { ...EVERYTHING, terms: [APP] }, { ...EVERYTHING, limit: 1 }].concat(
+    people.flatMap((person) => Object.values(FEEDS).map((feedOf) => feedOf(person))),
+  );
+  const step = { seqs: [], readVersion: Number.MAX_SAFE_INTEGER, isLast: true };
+  const commands = people.flatMap((person): Command[] => [
+    said(person),
+    labelled({ app: 'chat', user_id: person }),
+    { type: 'erase_author', context: 'c', person, ...step },
+  ]);
+  const change = fc.tuple(fc.constantFrom(...ids), fc.constantFrom(...commands, PURGE));
+  const round = fc.record({ changes: fc.array(change), forgets: fc.boolean(), reads: fc.nat() });
+  const property = fc.asyncProperty(fc.array(round, { minLength: 6, maxLength: 6 }), (rounds) =>
+    withStreams(async (site) => {
+      const together = (cursors: readonly (string | null)[]) =>
+        Promise.all(queries.map((query, i) => site.page(cursors[i] ?? null, query)));
+      const cursors = (await together([])).map(({ cursor }) => cursor);
+      for (const { changes, forgets, reads } of rounds) {
+        for (const [id, command] of changes) site.run(id, command);
+        if (forgets) site.forgetRecent();
+        for (const [i, shared] of (await together(cursors)).entries()) {
+          const alone = await site.page(cursors[i] ?? '', queries[i]);
+          assert.deepEqual(shared.changes, alone.changes, JSON.stringify(queries[i]));
+          if (!alone.hasMore) assert.deepEqual(shared.bookmark, alone.bookmark);
+          // The others stay behind, so that the places in a crowd differ.
+          if ((reads >> i) % 2 === 0) cursors[i] = shared.cursor;
+        }
+      }
+    }),
+  );
+  await fc.assert(property, { numRuns: 2 * ROUNDS, endOnFailure: true });
+});
+
+test('a change in a large room reaches each author, and their number is read once', () =>
+  withStreams(async (site, streams) => {
+    const room = idIn(0, 'room');
+    const people = Array.from({ length: 300 }, (_, i) => `u${i}`);
+    for (const person of people) site.run(room, said(person));
+    const queries = people.map((person) => FEEDS['user']?.(person) ?? assert.fail());
+    const readers = await Promise.all(queries.map((query) => streams.open(query, null)));
+    const cursors = readers.map(({ cursor }) => cursor);
+    await afterBatches(streams, 2);
+    const { batches } = streams;
+    const { visits } = await counted(site, async () => {
+      site.run(room, said('u0'));
+      await until('all authors', () => readers.every(({ copy }) => copy.has(room)));
+    });
+    assert.ok(visits <= (streams.batches - batches + 1) * GROUP_COUNT + 10, `${visits} visits`);
+    const pages = await Promise.all(queries.map((query, i) => site.page(cursors[i] ?? '', query)));
+    assert.ok(pages.every(({ changes }) => changes[0]?.context === room));
+  }));
+
+test('a barrier serves no page that was asked for after it began', () =>
+  withStreams(async (site) => {
+    const { cursor } = await site.page(null);
+    const held = Promise.withResolvers<void>();
+    site.duringBarrier = () => held.promise;
+    site.counts.barriers = 0;
+    const early = site.page(cursor);
+    await until('the barriers', () => site.counts.barriers === GROUP_COUNT);
+    // The replica applies an acknowledged write only within a later barrier.
+    site.duringBarrier = async (group) => void (group === 0 && site.run(idIn(0), said()));
+    const late = site.page(cursor);
+    held.resolve();
+    await early;
+    assert.deepEqual(
+      (await late).changes.map(({ context }) => context),
+      [idIn(0)],
+    );
+  }));
+
+test('a page is not read for a reader who has left', () =>
+  withStreams(async (site) => {
+    for (const id of OTHERS) write(site, id, 'somebody');
+    const hasLeft = new Error('the client has disconnected');
+    let client = (): string => 'client';
+    site.duringBarrier = async () => {
+      client = () => assert.fail(hasLeft);
+    };
+    site.removed.add(1);
+    site.hanging.add('1');
+    const { visits } = await counted(site, () =>
+      assert.rejects(
+        site.page('0', EVERYTHING, 0, () => client()),
+        hasLeft,
+      ),
+    );
+    assert.equal(visits, 0);
+  }));
+
+test('a stream gets each change once, also one that comes while it opens', () =>
+  withStreams(async (site, streams) => {
+    const [before = '', during = '', after = ''] = idsIn(0, 3);
+    const first = await streams.open(EVERYTHING, null);
+    site.run(before, said());
+    const page = await site.page(first.cursor);
+    site.run(during, said());
+    await until('the tail has passed the page', () => first.copy.has(during));
+    const second = streams.openWith(EVERYTHING, page);
+    site.run(after, said());
+    await until('the last change', () => second.copy.has(after));
+    assert.deepEqual([second.reported, streams.pages], [[before, during, after], 0]);
+  }));
+
+test('a node that hangs delays only the changes of its own groups', () =>
+  withStreams(async (site, streams) => {
+    const reader = await streams.open(EVERYTHING, null);
+    await afterBatches(streams, 1);
+    site.hanging.add('1');
+    const [here = '', later = ''] = idsIn(0, 2);
+    site.run(idIn(1), said());
+    for (const id of [here, later]) {
+      site.run(id, said());
+      await until('a change on this node', () => reader.copy.has(id));
+    }
+    assert.deepEqual(reader.reported, [here, later]);
+  }));
