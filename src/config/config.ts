@@ -80,7 +80,7 @@ export const VARIABLES = {
   FASTPACA_AUDIT_READS: { defaultText: 'operators', meaning: 'Reads to audit: operators (reads by operators, and all streams), all, or off. Exports and refusals are always audited.' },
   FASTPACA_METRICS_TOKEN: { defaultText: '', meaning: 'Bearer token for GET /metrics, 16 characters or more. Unset: no authentication.', isSecret: true, refuseEmpty: true },
   FASTPACA_LOG_LEVEL: { defaultText: 'info', meaning: 'trace, debug, info, warn, error or silent.' },
-  FASTPACA_STREAM_MAX_CONNECTIONS: { defaultText: '512', meaning: 'Maximum number of open streams.' },
+  FASTPACA_STREAM_MAX_CONNECTIONS: { defaultText: '', meaning: 'Maximum number of open streams. Unset: as many as open files and memory allow.' },
   FASTPACA_TOKEN_ESTIMATOR: { defaultText: 'tiktoken:gpt-4o', meaning: 'Tokenizer for contexts without a model, as tiktoken:MODEL.' },
   FASTPACA_APPS_FILE: { defaultText: '', meaning: 'JSON file with the settings of applications, such as retention, model server and daily limit. It is read again when it changes.' },
   FASTPACA_PRICES_FILE: { defaultText: '', meaning: 'JSON file with prices of models, which add to the bundled ones and override them. It is read at the start.' },
@@ -196,7 +196,8 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     /** `*`: all. */
     allowedHosts: Object.freeze(from.hosts('FASTPACA_ALLOWED_HOSTS')),
     traces: readTraceSettings(env, otlpEndpoint(from)),
-    streamConnectionsMax: from.integer('FASTPACA_STREAM_MAX_CONNECTIONS', 0, 1_000_000),
+    /** null: as many as open files and memory allow. */
+    streamConnectionsMax: from.given('FASTPACA_STREAM_MAX_CONNECTIONS') === null ? null : from.integer('FASTPACA_STREAM_MAX_CONNECTIONS', 0, 1_000_000),
     tailKeep: from.integer('FASTPACA_TAIL_KEEP', 1, 10_000_000),
     /** null: only while a disk is short of room. 0: never. */
     coldAfterMs: coldAfterMs(from),

@@ -8,7 +8,6 @@
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { ApiError } from '../base/errors.ts';
-import type { Config } from '../config/config.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { answerClientError, answerEarly } from './error-answers.ts';
 import { networkOf } from './client-network.ts';
@@ -35,14 +34,6 @@ const SEARCH_MAX = 64;
 /** Interval of the log line about closed connections. */
 const LOG_MS = 60_000;
 const NOT_FOR_CLIENTS = /^\/(_peer|health)(\/|$)/;
-/** For the database, links to other nodes, snapshots, traces and webhooks. */
-const RESERVED_FILES = 256;
-/** LevelDB keeps so many tables open, and at most a fifth of the limit. */
-const TABLE_FILES_MAX = 1000;
-/** Below this limit, files rather than memory bound the number of clients. */
-const FILES_LOW = 4096;
-/** Bounds memory. */
-const CONNECTIONS_MAX = 10_000;
 
 interface ConnectionsOptions {
   readonly placesMax: number;
@@ -83,6 +74,8 @@ export class Connections {
   private readonly clients = new Map<string, Set<Connection>>();
   private uses = 0;
   private upgraded = 0;
+  /** Connections to other nodes that take a place. */
+  private outgoing = 0;
   /** Connections closed to make room since the last log line. */
   private closed = 0;
   private nextLogMs = 0;
@@ -166,6 +159,17 @@ export class Connections {
     this.reads.count(request.socket);
     this.reads.forget(request.socket);
     return true;
+  }
+
+  /** Takes a place for a connection that this node opens. Returns false if all connections are busy. */
+  takeOutgoing(): boolean {
+    if (!this.makeRoom()) return false;
+    this.outgoing++;
+    return true;
+  }
+
+  releaseOutgoing(): void {
+    this.outgoing--;
   }
 
   /** Connections that speak HTTP. */
@@ -260,7 +264,7 @@ export class Connections {
       // The client may have reconnected from the same port.
       if (address !== null && this.byAddress.get(address) === connection) this.byAddress.delete(address);
     });
-    if (this.all.size > this.options.placesMax + GUESTS_MAX) tcp.destroy();
+    if (this.all.size + this.outgoing > this.options.placesMax + GUESTS_MAX) tcp.destroy();
   }
 
   private touch(connection: Connection): void {
@@ -301,7 +305,7 @@ export class Connections {
 
   /** Frees a place if all are taken. Returns false if all connections are busy. */
   private makeRoom(): boolean {
-    while (this.all.size >= this.options.placesMax) {
+    while (this.all.size + this.outgoing >= this.options.placesMax) {
       const connection = this.longestIdle();
       if (connection === null) return false;
       this.forget(connection);
@@ -397,42 +401,4 @@ function idleOf(ofClient: Set<Connection>): Connection | null {
 function isIdle({ socket, response, isUpgraded }: Connection): boolean {
   if (isUpgraded) return socket.writableEnded;
   return response === null || response.writableEnded || !response.req.complete;
-}
-
-/** Shares of the process's open files (ulimit -n). LevelDB must always get one for its next file, or the node stops. */
-interface ConnectionPlaces {
-  /** Connections from clients and other nodes. */
-  readonly connections: number;
-  /** Client streams among them. Each may need a second connection, to another node. */
-  readonly streams: number;
-  /** Streams among them that other nodes relay to their clients. */
-  readonly peerStreams: number;
-}
-
-/** Logs a warning if the limit is low. */
-export function connectionPlaces(config: Config, logger: Logger): ConnectionPlaces {
-  const limit = openFilesLimit();
-  const places = divideOpenFiles(limit, { streamsMax: config.streamConnectionsMax, others: config.archiver?.poolSize ?? 0 });
-  if (limit < FILES_LOW) logger.warn({ type: 'open_files_low', limit, ...places }, `open files are limited to ${limit}, which leaves ${places.connections} connections and ${places.streams} streams: raise the limit (ulimit -n, LimitNOFILE)`);
-  return places;
-}
-
-/** `others`: files for connections to Postgres. */
-export function divideOpenFiles(limit: number, { streamsMax, others }: { streamsMax: number; others: number }): ConnectionPlaces {
-  const reserved = Math.min(RESERVED_FILES + Math.min(TABLE_FILES_MAX, Math.ceil(limit / 5)) + others + GUESTS_MAX, Math.ceil(limit / 2));
-  const quarter = Math.floor((limit - reserved) / 4);
-  const streams = Math.min(streamsMax, quarter);
-  const connections = Math.min(limit - reserved - streams, CONNECTIONS_MAX + 2 * streams);
-  return { connections, streams, peerStreams: Math.min(quarter, Math.floor(connections / 2)) };
-}
-
-export function hasFewFiles(): boolean {
-  return openFilesLimit() < FILES_LOW;
-}
-
-/** Infinity if there is no limit, or it is unknown. */
-function openFilesLimit(): number {
-  const report: { userLimits?: { open_files?: { soft?: unknown } } } = process.report.getReport();
-  const soft = report.userLimits?.open_files?.soft;
-  return typeof soft === 'number' ? soft : Number.POSITIVE_INFINITY;
 }

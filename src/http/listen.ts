@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
-import { hasFewFiles } from './connections.ts';
+import { hasFewFiles } from './connection-places.ts';
 import { readAhead } from './read-ahead.ts';
 
 /** Each is an open file. */

@@ -4,4 +4,5 @@
  */
 export { asksForStream } from './request.ts';
 export { StreamServer } from './server.ts';
+export type { StreamLimits } from './stream-places.ts';
 export { EMPTY_STREAM_HEADERS, isEventSource, keepEventSource } from './event-source.ts';

@@ -16,7 +16,7 @@ const FRAME_BYTES_MAX = 256 * 1024 * 1024;
 const PAUSED_MS_MAX = 10_000;
 
 /** `ended`: there is nothing to send (server-sent events only). */
-type DialOutcome = { readonly ws: WebSocket } | { readonly refused: ApiError } | { readonly ended: true };
+export type DialOutcome = { readonly ws: WebSocket } | { readonly refused: ApiError } | { readonly ended: true };
 
 export interface DialOptions {
   /** Connects to another node and authenticates with the key of the cluster. */

@@ -17,9 +17,10 @@ import { ChangeStreams, type ChangeSource, type ChangesOpening } from './change-
 import { selectDraft } from './draft-feed.ts';
 import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
-import { dialPeer, Relay, type DialOptions } from './relay.ts';
+import { dialPeer, Relay, type DialOptions, type DialOutcome } from './relay.ts';
 import { acceptsEvents, CLIENT_STREAM_PATH, parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, type StreamRequest } from './request.ts';
 import { CloseCode, SocketSink, SseSink, type Sink } from './sinks.ts';
+import { StreamPlaces, type OutgoingPlaces, type StreamLimits } from './stream-places.ts';
 
 /** Clients send only pings and pongs. */
 const INBOUND_BYTES_MAX = 4 * 1024;
@@ -48,9 +49,8 @@ interface StreamServerOptions extends HubSource, Omit<ChangeSource, 'shares'>, D
   readonly readsHere: (group: number) => boolean;
   /** host:port of the nodes with a replica of the group, the most likely to answer first. */
   readonly hostAddresses: (group: number) => readonly string[];
-  readonly connectionsMax: number;
-  /** Streams relayed by other nodes. */
-  readonly peerConnectionsMax: number;
+  readonly limits: StreamLimits;
+  readonly connections: OutgoingPlaces;
   readonly requestAnswered: (status: number) => void;
   readonly logger: Logger;
 }
@@ -77,9 +77,7 @@ export class StreamServer {
   private readonly options: StreamServerOptions;
   private readonly server = new WebSocketServer(WEB_SOCKETS);
   private readonly relays = new Set<Relay>();
-  /** Sockets of clients with a stream, or that wait for one. */
-  private readonly clients = new Set<Duplex>();
-  private readonly peers = new Set<Duplex>();
+  private readonly places: StreamPlaces;
   /** Upgrades in the router, with the bytes that followed each. */
   private readonly upgrades = new WeakMap<IncomingMessage, Buffer>();
   private readonly sinks = new WeakMap<Duplex, Sink>();
@@ -92,6 +90,7 @@ export class StreamServer {
 
   constructor(options: StreamServerOptions) {
     this.options = options;
+    this.places = new StreamPlaces(options.limits, options.connections);
     this.hub = new StreamHub(options);
     this.changes = new ChangeStreams(options);
     this.server.on('wsClientError', (error, socket, request) => this.refuseUpgrade(request, socket, new ApiError('invalid_request', `This is not a WebSocket handshake: ${error.message}.`, { path: 'Upgrade' })));
@@ -101,12 +100,12 @@ export class StreamServer {
   }
 
   get open(): number {
-    return this.clients.size;
+    return this.places.clients.size;
   }
 
   /** Bound of the open streams on this node. */
   get max(): number {
-    return this.options.connectionsMax;
+    return this.options.limits.clients;
   }
 
   get evicted(): number {
@@ -118,8 +117,8 @@ export class StreamServer {
     this.isClosing = true;
     this.disconnect('the node is stopping');
     const until = performance.now() + STOP_TIMEOUT_MS;
-    while (this.clients.size + this.peers.size > 0 && performance.now() < until) await new Promise((resolve) => setTimeout(resolve, 10));
-    for (const socket of [...this.clients, ...this.peers]) socket.destroy();
+    while (this.places.clients.size + this.places.peers.size > 0 && performance.now() < until) await new Promise((resolve) => setTimeout(resolve, 10));
+    for (const socket of [...this.places.clients, ...this.places.peers]) socket.destroy();
     clearInterval(this.ticker);
     this.hub.close();
   }
@@ -202,7 +201,7 @@ export class StreamServer {
     const { socket } = reply.request.raw;
     const opening = await this.admit(socket, () => prepare(true));
     if (opening === null) {
-      this.clients.delete(socket);
+      this.places.clients.delete(socket);
       this.options.requestAnswered(204);
       // An EventSource would reconnect after an empty stream; 204 stops it.
       return reply.code(204).send();
@@ -212,11 +211,11 @@ export class StreamServer {
     this.onOpen?.(reply, 200);
     const response = reply.raw;
     for (const [name, value] of Object.entries(reply.getHeaders())) if (value !== undefined) response.setHeader(name, value);
-    response.once('close', () => this.clients.delete(socket));
+    response.once('close', () => this.places.clients.delete(socket));
     if (!response.destroyed && !socket.destroyed) {
       this.begin(opening, socket, new SseSink(response));
     } else {
-      this.clients.delete(socket);
+      this.places.clients.delete(socket);
       opening.abandon?.();
     }
     return reply;
@@ -226,7 +225,7 @@ export class StreamServer {
   private async openSocket(reply: FastifyReply, prepare: Prepare, head: Buffer): Promise<FastifyReply> {
     const request = reply.request.raw;
     const { socket } = request;
-    socket.once('close', () => this.clients.delete(socket));
+    socket.once('close', () => this.places.clients.delete(socket));
     const opening = await this.admit(socket, () => prepare(false));
     if (opening === null) throw new Error('a WebSocket stream always opens');
     reply.hijack();
@@ -249,15 +248,11 @@ export class StreamServer {
   /** Counts the client and prepares its stream. Throws ApiError. */
   private async admit(socket: Duplex, prepare: () => Promise<Opening | null>): Promise<Opening | null> {
     if (this.isClosing) throw stopping();
-    const { connectionsMax } = this.options;
-    if (this.clients.size >= connectionsMax) {
-      throw new ApiError('overloaded', `This node has ${connectionsMax} open streams, the limit set by FASTPACA_STREAM_MAX_CONNECTIONS and by its open files. Use another node, or retry later.`);
-    }
-    this.clients.add(socket);
+    this.places.addClient(socket);
     try {
       return await prepare();
     } catch (error) {
-      this.clients.delete(socket);
+      this.places.clients.delete(socket);
       throw error;
     }
   }
@@ -293,7 +288,7 @@ export class StreamServer {
     if (header !== null) return originHere(header);
     let refused = new ApiError('raft_unavailable', `No node that hosts Raft group ${group} can be reached. Retry.`);
     for (const address of this.options.hostAddresses(group)) {
-      const outcome = await dialPeer(address, peerStreamTarget(stream, isEvents), this.options);
+      const outcome = await this.dial(address, peerStreamTarget(stream, isEvents));
       if ('ws' in outcome) return { at: 'peer', ws: outcome.ws };
       if ('ended' in outcome) return null;
       refused = outcome.refused;
@@ -305,6 +300,16 @@ export class StreamServer {
     const slow = !isFirstChoice && isTransient ? await this.localHeader(stream.context, group) : null;
     if (slow !== null) return originHere(slow);
     throw refused;
+  }
+
+  /** The connection keeps its place until it closes, even if its client leaves first. */
+  private async dial(address: string, target: string): Promise<DialOutcome> {
+    const refused = this.places.takeRelay();
+    if (refused !== null) return { refused };
+    const outcome = await dialPeer(address, target, this.options);
+    if ('ws' in outcome) outcome.ws.once('close', () => this.places.releaseRelay());
+    else this.places.releaseRelay();
+    return outcome;
   }
 
   /** null if there is no replica here, or it turns out to be damaged. Throws ApiError context_not_found, raft_unavailable. */
@@ -331,9 +336,9 @@ export class StreamServer {
     // Not relayed again: two nodes with an outdated topology would relay it in a loop.
     const header = await this.localHeader(stream.context, group);
     if (header === null) throw new ApiError('raft_unavailable', `This node hosts no replica of Raft group ${group}. Retry.`);
-    if (this.peers.size >= this.options.peerConnectionsMax) throw new ApiError('raft_unavailable', 'This node has no connections left to relay streams. Use another node, or retry later.');
-    this.peers.add(socket);
-    socket.once('close', () => this.peers.delete(socket));
+    // The other node may have given up during the barrier, and a closed socket would keep its place.
+    if (socket.destroyed) return;
+    this.places.addPeer(socket);
     if (stream.isEvents && this.hasEnded(header, stream)) socket.end('HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n');
     else this.server.handleUpgrade(request, socket, head, (ws) => this.begin({ start: (sink) => this.start(sink, stream, { at: 'here' }) }, socket, new SocketSink(ws, socket, 'peer')));
   }

@@ -38,7 +38,7 @@ test('each variable sets its own field, and has the documented default if it is 
     ['FASTPACA_MAX_DEPTH', 'depthMax', 64, '8'],
     ['FASTPACA_REQUEST_TIMEOUT_MS', 'requestTimeoutMs', 5000, '100'],
     ['FASTPACA_KEEP_ALIVE_MS', 'keepAliveMs', 780_000, '1000'],
-    ['FASTPACA_STREAM_MAX_CONNECTIONS', 'streamConnectionsMax', 512, '0'],
+    ['FASTPACA_STREAM_MAX_CONNECTIONS', 'streamConnectionsMax', null, '0'],
     ['FASTPACA_DISK_SOFT_FREE_BYTES', 'diskSoftFreeBytes', 512 * MiB, '134217728'],
     ['FASTPACA_DISK_HARD_FREE_BYTES', 'diskHardFreeBytes', 128 * MiB, '0'],
     ['FASTPACA_BALLAST_BYTES', 'ballastBytes', 64 * MiB, '0'],

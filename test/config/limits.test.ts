@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { connectionPlaces } from '../../src/http/connections.ts';
+import { connectionPlaces } from '../../src/http/connection-places.ts';
 import { LargeAnswers, limitBodies } from '../../src/http/hooks/memory-limits.ts';
 import { Ingest } from '../../src/ingest/index.ts';
 import type { ClientName } from '../../src/base/fair-queue.ts';
@@ -115,13 +115,13 @@ test('a client has 10 s for headers, 30 s for a request, and 60 s to read a larg
   assert.deepEqual(closed, [0, 1]);
 });
 
-test('a node takes 10,000 connections and two for each stream, and warns below 4096 files', (t) => {
-  const logger = { warn: t.mock.fn() };
+test('a node takes 10,000 connections and three for each stream, and warns below 4096 files', (t) => {
+  const logger = { info() {}, warn: t.mock.fn() };
   const places = (soft: number) => {
     t.mock.method(process.report, 'getReport', () => ({ userLimits: { open_files: { soft } } }));
     return connectionPlaces({ streamConnectionsMax: 512 } as never, logger as never).connections;
   };
-  assert.equal(places(1_000_000), 11_024);
+  assert.equal(places(1_000_000), 11_536);
   const warnings = [4096, 4095].map((soft) => {
     places(soft);
     return logger.warn.mock.callCount();

@@ -6,7 +6,7 @@ import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import fastify from 'fastify';
-import { Connections, divideOpenFiles, GUESTS_MAX } from '../../src/http/connections.ts';
+import { Connections } from '../../src/http/connections.ts';
 import { NodeTls } from '../../src/transport/tls.ts';
 import { Listener } from '../../src/http/listen.ts';
 import { Authority } from '../support/certificates.ts';
@@ -249,19 +249,6 @@ test("an idle connection outlasts the 10 minutes of Google's load balancer, or w
     await client.send(get('/health/live')).answers(1);
     assert.match(client.text, new RegExp(`^Keep-Alive: timeout=${seconds}\\r$`, 'm'));
   }
-});
-
-test('whatever the limit of open files, connections and what they open leave files for the storage', () => {
-  for (const limit of [256, 1024, 4096, 20_000, 1_048_576]) {
-    for (const streamsMax of [0, 512, 100_000]) {
-      const places = divideOpenFiles(limit, { streamsMax, others: 10 });
-      // A stream may take a second connection, to another node.
-      const left = limit - places.connections - GUESTS_MAX - places.streams;
-      assert.ok(left >= Math.min(256, limit / 4), `${limit} files, ${streamsMax} streams: ${JSON.stringify(places)}`);
-      assert.ok(places.connections >= places.streams + places.peerStreams && places.streams <= streamsMax);
-    }
-  }
-  assert.equal(divideOpenFiles(Number.POSITIVE_INFINITY, { streamsMax: 512, others: 0 }).streams, 512);
 });
 
 test('a port that another process has is refused, though the sockets of one server share theirs', async () => {
