@@ -144,6 +144,7 @@ function pushEventData(out: Uint8Array[], json: Buffer): void {
 
 const OPCODE_TEXT = 1;
 const OPCODE_BINARY = 2;
+const CONTROL_OPCODES = { ping: 9, pong: 10 } as const;
 const FINAL = 0x80;
 
 /** Header of an unfragmented, unmasked frame (RFC 6455 §5.2). */
@@ -161,6 +162,11 @@ function webSocketHeader(opcode: number, length: number): Buffer {
 /** `json` as a WebSocket text frame. */
 export function textFrame(json: Buffer): Buffer {
   return Buffer.concat([webSocketHeader(OPCODE_TEXT, json.length), json]);
+}
+
+/** A ping or pong of the WebSocket protocol. `payload` has at most 125 bytes. */
+export function controlFrame(type: 'ping' | 'pong', payload: Buffer): Buffer {
+  return Buffer.concat([webSocketHeader(CONTROL_OPCODES[type], payload.length), payload]);
 }
 
 const PEER_HEAD_BYTES = 9;

@@ -19,15 +19,15 @@ import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
 import { dialPeer, Relay, type DialOptions, type DialOutcome } from './relay.ts';
 import { acceptsEvents, CLIENT_STREAM_PATH, parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, type StreamRequest } from './request.ts';
+import { CLOSE_TIMEOUT_MS } from './send-queue.ts';
 import { CloseCode, SocketSink, SseSink, type Sink } from './sinks.ts';
 import { StreamPlaces, type OutgoingPlaces, type StreamLimits } from './stream-places.ts';
+import { UnreadFrames } from './unread-frames.ts';
 
 /** Clients send only pings and pongs. */
 const INBOUND_BYTES_MAX = 4 * 1024;
 /** Fragments of an incomplete message cost far more memory than their bytes. */
 const INBOUND_FRAGMENTS_MAX = 32;
-/** A connection is cut this long after closing began. */
-const CLOSE_TIMEOUT_MS = 5_000;
 const STREAM_CALL = { rights: ['read'], lasting: 'stream', takesQueryToken: true } as const;
 const WEB_SOCKETS = {
   noServer: true,
@@ -78,6 +78,7 @@ export class StreamServer {
   private readonly server = new WebSocketServer(WEB_SOCKETS);
   private readonly relays = new Set<Relay>();
   private readonly places: StreamPlaces;
+  private readonly unread = new UnreadFrames();
   /** Upgrades in the router, with the bytes that followed each. */
   private readonly upgrades = new WeakMap<IncomingMessage, Buffer>();
   private readonly sinks = new WeakMap<Duplex, Sink>();
@@ -109,7 +110,7 @@ export class StreamServer {
   }
 
   get evicted(): number {
-    return this.hub.evicted + this.relaysEvicted;
+    return this.hub.evicted + this.relaysEvicted + this.unread.evicted;
   }
 
   /** Closes every stream with 1012 and refuses new ones. Cuts connections that are still open after STOP_TIMEOUT_MS. */
@@ -213,7 +214,7 @@ export class StreamServer {
     for (const [name, value] of Object.entries(reply.getHeaders())) if (value !== undefined) response.setHeader(name, value);
     response.once('close', () => this.places.clients.delete(socket));
     if (!response.destroyed && !socket.destroyed) {
-      this.begin(opening, socket, new SseSink(response));
+      this.begin(opening, socket, new SseSink(response, this.unread));
     } else {
       this.places.clients.delete(socket);
       opening.abandon?.();
@@ -234,7 +235,7 @@ export class StreamServer {
       isOpen = true;
       this.options.requestAnswered(101);
       this.onOpen?.(reply, 101);
-      this.begin(opening, socket, new SocketSink(ws, socket, 'client'));
+      this.begin(opening, socket, new SocketSink(ws, socket, { kind: 'client', unread: this.unread }));
     });
     // The handshake was refused, or the client has disconnected.
     if (!isOpen) this.onOpen?.(reply, 400);
@@ -340,7 +341,7 @@ export class StreamServer {
     if (socket.destroyed) return;
     this.places.addPeer(socket);
     if (stream.isEvents && this.hasEnded(header, stream)) socket.end('HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n');
-    else this.server.handleUpgrade(request, socket, head, (ws) => this.begin({ start: (sink) => this.start(sink, stream, { at: 'here' }) }, socket, new SocketSink(ws, socket, 'peer')));
+    else this.server.handleUpgrade(request, socket, head, (ws) => this.begin({ start: (sink) => this.start(sink, stream, { at: 'here' }) }, socket, new SocketSink(ws, socket, { kind: 'peer', unread: this.unread })));
   }
 
   private tick(nowMs: number): void {

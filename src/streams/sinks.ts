@@ -2,7 +2,9 @@
 import type { ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
-import { textFrame, type Encoding } from './frames.ts';
+import { controlFrame, textFrame, type Encoding } from './frames.ts';
+import { SendQueue } from './send-queue.ts';
+import type { UnreadFrames } from './unread-frames.ts';
 import { isObject, parseOr } from '../base/json.ts';
 
 /** Close codes of RFC 6455 §7.4.1 and its registry. */
@@ -35,10 +37,9 @@ export const PEER_HEARTBEAT: Heartbeat = { pingMs: 5_000, silenceMs: 15_000 };
 /** A client of server-sent events cannot send pings, so it detects a lost node by missing these. */
 export const SSE_PING_MS = 4_000;
 
-/** An answer that its client does not read to the end is cut off after this time. */
-const CLOSE_TIMEOUT_MS = 5_000;
 const PING_FRAME = textFrame(Buffer.from('{"type":"ping"}'));
 const PONG_FRAME = textFrame(Buffer.from('{"type":"pong"}'));
+const PEER_PING_FRAME = controlFrame('ping', Buffer.alloc(0));
 /** A comment: it keeps proxies from closing an idle connection. */
 const SSE_PING = Buffer.from(': ping\n\n');
 
@@ -54,7 +55,7 @@ export interface Sink {
   readonly bufferedBytes: number;
   /** Called once, before the first write. */
   attach(owner: SinkOwner): void;
-  /** `bytes` are in the sink's encoding. Does nothing once the sink is closing. */
+  /** `bytes` are in the sink's encoding. Does nothing once the sink is closing. May evict slow readers, this one included. */
   write(bytes: Buffer): void;
   /** Closes the connection after the buffer is sent, or after a timeout. */
   close(code: CloseCode, reason: string): void;
@@ -64,30 +65,32 @@ export interface Sink {
 
 /**
  * WebSocket of a client (text frames, pings as JSON) or of another node (binary frames, protocol pings). Encoded frames are
- * written to the TCP socket directly, so that subscribers share the bytes. `ws` does the rest of the protocol.
+ * written to the TCP socket directly, so that subscribers share the bytes. Pings and pongs take the same queue, because the
+ * socket may be in the middle of a frame. `ws` does the rest of the protocol.
  */
 export class SocketSink implements Sink {
   readonly encoding: 'text' | 'peer';
   private readonly ws: WebSocket;
-  private readonly socket: Duplex;
+  private readonly queue: SendQueue;
   private readonly heartbeat: Heartbeat;
   private heardMs = performance.now();
   private pingedMs = performance.now();
 
   /** `ws` was made on `socket`, without compression and autoPong. */
-  constructor(ws: WebSocket, socket: Duplex, kind: 'client' | 'peer') {
+  constructor(ws: WebSocket, socket: Duplex, { kind, unread }: { kind: 'client' | 'peer'; unread: UnreadFrames }) {
     this.ws = ws;
-    this.socket = socket;
+    // Nothing may follow a close frame.
+    this.queue = new SendQueue({ socket, out: socket, isOpen: () => ws.readyState === ws.OPEN }, unread);
     this.encoding = kind === 'client' ? 'text' : 'peer';
     this.heartbeat = kind === 'client' ? CLIENT_HEARTBEAT : PEER_HEARTBEAT;
   }
 
   get bufferedBytes(): number {
-    return this.socket.writableLength;
+    return this.queue.bytes;
   }
 
   attach(owner: SinkOwner): void {
-    const { ws, socket } = this;
+    const { ws, queue } = this;
     const heard = (): void => {
       this.heardMs = performance.now();
     };
@@ -97,31 +100,32 @@ export class SocketSink implements Sink {
     ws.on('ping', (data) => {
       heard();
       // Bounds the answers to a client that pings and does not read.
-      if (ws.readyState === ws.OPEN && this.bufferedBytes < BUFFERED_BYTES_MAX) ws.pong(data);
+      if (this.bufferedBytes < BUFFERED_BYTES_MAX) this.write(controlFrame('pong', data));
     });
     ws.on('message', (data, isBinary) => {
       heard();
       if (!isBinary && isPing(data) && this.bufferedBytes < BUFFERED_BYTES_MAX) this.write(PONG_FRAME);
     });
-    socket.on('drain', () => owner.drained());
-    ws.once('close', () => owner.closed());
+    queue.onDrained = () => owner.drained();
+    ws.once('close', () => {
+      queue.discard();
+      owner.closed();
+    });
   }
 
   write(bytes: Buffer): void {
-    // Nothing may follow a close frame.
-    if (this.ws.readyState === this.ws.OPEN) this.socket.write(bytes);
+    this.queue.write(bytes);
   }
 
   close(code: CloseCode, reason: string): void {
-    this.ws.close(code, reason);
+    this.queue.end(() => this.ws.close(code, reason));
   }
 
   tick(nowMs: number): void {
     if (nowMs - this.heardMs >= this.heartbeat.silenceMs) return this.close(CloseCode.silent, 'the client is silent');
     if (nowMs - this.pingedMs < this.heartbeat.pingMs || this.bufferedBytes >= BUFFERED_BYTES_MAX) return;
     this.pingedMs = nowMs;
-    if (this.encoding === 'text') this.write(PING_FRAME);
-    else if (this.ws.readyState === this.ws.OPEN) this.ws.ping();
+    this.write(this.encoding === 'text' ? PING_FRAME : PEER_PING_FRAME);
   }
 }
 
@@ -135,17 +139,18 @@ function isPing(data: WebSocket.RawData): boolean {
 export class SseSink implements Sink {
   readonly encoding = 'sse';
   private readonly response: ServerResponse;
+  private readonly queue: SendQueue;
   private readMs = performance.now();
   private readBytes = 0;
   private pingedMs = performance.now();
-  private closeTimer: NodeJS.Timeout | undefined;
 
-  constructor(response: ServerResponse) {
+  constructor(response: ServerResponse, unread: UnreadFrames) {
     this.response = response;
+    this.queue = new SendQueue({ socket: response.req.socket, out: response, isOpen: () => !response.writableEnded }, unread);
   }
 
   get bufferedBytes(): number {
-    return this.response.writableLength;
+    return this.queue.bytes;
   }
 
   attach(owner: SinkOwner): void {
@@ -158,33 +163,33 @@ export class SseSink implements Sink {
     });
     response.flushHeaders();
     response.on('error', () => undefined);
-    response.on('drain', () => owner.drained());
+    this.queue.onDrained = () => owner.drained();
     response.once('close', () => {
-      clearTimeout(this.closeTimer);
+      this.queue.discard();
       owner.closed();
     });
   }
 
   write(bytes: Buffer): void {
-    if (!this.response.writableEnded && !this.response.destroyed) this.response.write(bytes);
+    this.queue.write(bytes);
   }
 
   close(): void {
     const { response } = this;
-    if (response.writableEnded || response.destroyed) return;
-    response.end();
-    // Otherwise the connection would wait for another request.
-    response.req.socket.destroySoon();
-    this.closeTimer = setTimeout(() => response.destroy(), CLOSE_TIMEOUT_MS);
+    this.queue.end(() => {
+      response.end();
+      // Otherwise the connection would wait for another request.
+      response.req.socket.destroySoon();
+    });
   }
 
   tick(nowMs: number): void {
-    const readBytes = (this.response.socket?.bytesWritten ?? 0) - this.bufferedBytes;
+    const readBytes = this.queue.sentBytes;
     if (this.bufferedBytes === 0 || readBytes !== this.readBytes) {
       this.readBytes = readBytes;
       this.readMs = nowMs;
     } else if (nowMs - this.readMs >= CLIENT_HEARTBEAT.silenceMs) {
-      this.response.destroy();
+      this.queue.cut();
       return;
     }
     if (nowMs - this.pingedMs < SSE_PING_MS || this.bufferedBytes >= BUFFERED_BYTES_MAX) return;

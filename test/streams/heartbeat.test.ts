@@ -8,6 +8,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { CLIENT_HEARTBEAT, PEER_HEARTBEAT, SocketSink, SSE_PING_MS, SseSink } from '../../src/streams/sinks.ts';
+import { UnreadFrames } from '../../src/streams/unread-frames.ts';
 import { listen } from '../support/ports.ts';
 
 async function portOf(t: TestContext, server: Server): Promise<number> {
@@ -23,7 +24,7 @@ async function connected(t: TestContext, kind: 'client' | 'peer'): Promise<{ sin
   const made = new Promise<SocketSink>((resolve) => {
     server.on('upgrade', (request, socket: Duplex, head) =>
       sockets.handleUpgrade(request, socket, head, (ws) => {
-        const sink = new SocketSink(ws, socket, kind);
+        const sink = new SocketSink(ws, socket, { kind, unread: new UnreadFrames() });
         sink.attach({ drained: () => undefined, closed: () => void (over.closed = true) });
         resolve(sink);
       }),
@@ -81,13 +82,15 @@ test('a reader of events gets comments, and is cut off once it takes nothing for
   const made: SseSink[] = [];
   const responses: ServerResponse[] = [];
   const server = createServer((_request, response) => {
-    const sink = new SseSink(response);
+    const sink = new SseSink(response, new UnreadFrames());
     sink.attach({ drained: () => undefined, closed: () => undefined });
     made.push(sink);
     responses.push(response);
   });
   const port = await portOf(t, server);
-  const [response] = (await once(get({ port, host: '127.0.0.1', agent: false }), 'response')) as [IncomingMessage];
+  // The cut is a reset.
+  const request = get({ port, host: '127.0.0.1', agent: false }).on('error', () => undefined);
+  const [response] = (await once(request, 'response')) as [IncomingMessage];
   t.after(() => response.destroy());
   const [sink] = made;
   assert.ok(sink !== undefined);
