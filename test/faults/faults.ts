@@ -491,6 +491,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/catalog/changes/kinds.test.ts',
     test: 'every change in the life of a context is reported',
   },
+  'late-call-shares-barrier': {
+    source: 'src/catalog/changes/barrier-rounds.ts',
+    from: 'this.#next = null;',
+    to: 'void sleep(LEADER_MS).then(() => (this.#next = null));',
+    file: 'test/catalog/changes/sharing.test.ts',
+    test: 'a barrier serves no page that was asked for after it began',
+  },
   'renew-for-milliseconds': {
     source: 'src/jobs/expiry.ts',
     from: 'ttlSeconds * 1000',

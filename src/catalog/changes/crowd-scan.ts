@@ -4,7 +4,9 @@
  * reads only the others. A tenant has one scan at a time, and pages that come meanwhile share the next.
  */
 import { setImmediate } from 'node:timers/promises';
+import { GROUP_COUNT } from '../../base/constants.ts';
 import { inTurns } from '../../base/in-turns.ts';
+import { SHARED, slices } from '../../base/time-slices.ts';
 import { tenantOf } from '../../contexts/index.ts';
 import { ALL_GROUPS } from '../all-groups.ts';
 import type { Place } from './feed-cursor.ts';
@@ -17,6 +19,7 @@ const CROWD_MIN = 4;
 const REACH_SLACK = 16;
 const REACH_MAX = 512;
 const GROUPS_AT_ONCE = 16;
+const NO_PLACE = Number.MAX_SAFE_INTEGER;
 
 /** The reader's place after a group that has nothing for it; undefined if it must read the group. */
 export type Skip = (wanted: GroupPlace) => Place | undefined;
@@ -69,8 +72,8 @@ export class CrowdScans {
 
 /** What the scan has found for a page. */
 interface Finding {
-  /** The index of its place, by group. A listing has none. */
-  readonly indexes: readonly (number | undefined)[];
+  /** The index of its place, by group. NO_PLACE: it lists the group, or reads it elsewhere. */
+  readonly indexes: Float64Array;
   /** Groups that may have something for it. */
   readonly groups: Set<number>;
   /** Changes that it may still take. */
@@ -93,8 +96,9 @@ class Scan {
   }
 
   async run(pages: readonly Page[]): Promise<this> {
+    if (pages.length < CROWD_MIN) return this;
     for (const page of pages) {
-      const indexes: (number | undefined)[] = [];
+      const indexes = new Float64Array(GROUP_COUNT).fill(NO_PLACE);
       for (const { group, place } of page.wanted)
         if (place.listed === undefined) indexes[group] = place.index;
       const finding = { indexes, groups: new Set<number>(), room: page.query.limit };
@@ -118,11 +122,16 @@ class Scan {
   }
 
   async #scanGroup(group: number): Promise<void> {
+    if (slices.isOver) await slices.next(SHARED.scans);
     if (this.#open.size < CROWD_MIN) return;
-    const indexes = [...this.#open].flatMap((finding) => finding.indexes[group] ?? []);
-    if (indexes.length === 0) return;
     const to = this.#replicas.endOf(group);
-    const from = to - reachOf(indexes.map((index) => (index < 0 ? 0 : Math.max(0, to - index))));
+    const distances = [];
+    for (const { indexes } of this.#open) {
+      const index = indexes[group] ?? NO_PLACE;
+      if (index <= to) distances.push(index < 0 ? 0 : to - index);
+    }
+    if (distances.length === 0) return;
+    const from = to - reachOf(distances);
     const range = { group, from, to, tenant: this.#tenant, withTerms: this.#readers.needsTerms };
     const isComplete = await this.#replicas.scan(range, ({ context, index }, facts) => {
       if (facts === 'too many') this.#note(this.#findings.values(), { group, index });
@@ -135,7 +144,7 @@ class Scan {
 
   #note(findings: Iterable<Finding>, { group, index }: { group: number; index: number }): void {
     for (const finding of findings) {
-      if (index <= (finding.indexes[group] ?? index)) continue;
+      if (index <= (finding.indexes[group] ?? NO_PLACE)) continue;
       finding.groups.add(group);
       if (--finding.room === 0) this.#open.delete(finding);
     }
@@ -144,7 +153,7 @@ class Scan {
 
 /** How far back the scan goes. A reader who is much further behind must not hold up the crowd. */
 function reachOf(distances: readonly number[]): number {
-  const sorted = Float64Array.from(distances).sort();
+  const sorted = new Float64Array(distances).sort();
   const median = sorted[(sorted.length - 1) >> 1] ?? 0;
   const reachMax = Math.min(REACH_MAX, 2 * median + REACH_SLACK);
   return sorted.findLast((distance) => distance <= reachMax) ?? 0;

@@ -8,6 +8,7 @@ import { GROUP_COUNT } from '../../base/constants.ts';
 import { RESERVED_MS, storedId, tenantOf } from '../../contexts/index.ts';
 import { isCursorOf, isInScope, readCursor, writeCursor } from '../../queries/index.ts';
 import type { ListSelection } from '../../queries/index.ts';
+import { ALL_GROUPS } from '../all-groups.ts';
 
 const CIPHER = 'aes-256-gcm';
 const IV_BYTES = 12;
@@ -53,7 +54,7 @@ export function isFollowed(followed: Followed, context: string): boolean {
 }
 
 export function newBookmark(place: Place, nowMs: number): Bookmark {
-  const places = Array.from({ length: GROUP_COUNT }, () => place);
+  const places = ALL_GROUPS.map(() => place);
   return { places, nextGroup: 0, completeAt: nowMs };
 }
 
@@ -66,9 +67,10 @@ export function isOutdated({ completeAt }: Bookmark, nowMs: number): boolean {
 export function cursorOf(bookmark: Bookmark, followed: Followed, clusterId: string): string {
   const { places, nextGroup, completeAt } = bookmark;
   const indexes = places.map(({ index }) => index);
-  const listings = places.flatMap(({ index, listed }, group) =>
-    index < 0 || listed === undefined ? [] : { group, listed },
-  );
+  const listings: { group: number; listed: string }[] = [];
+  places.forEach(({ index, listed }, group) => {
+    if (index >= 0 && listed !== undefined) listings.push({ group, listed });
+  });
   const plain = BOOKMARK_ROW.encode({ indexes, listings, nextGroup, completeAt });
   const iv = randomBytes(IV_BYTES);
   const cipher = createCipheriv(CIPHER, keyOf(clusterId, followed), iv);
@@ -82,8 +84,8 @@ export function cursorOf(bookmark: Bookmark, followed: Followed, clusterId: stri
  * ApiError invalid_request.
  */
 export function bookmarkOf(cursor: string, followed: Followed, clusterId: string): Bookmark | null {
-  if (formerQueries(followed).some((query) => isCursorOf(cursor, query))) return null;
-  const [sealed] = readCursor(cursor, queryOf(followed), isSealed, ADVICE);
+  const sealed = sealedIn(cursor, followed);
+  if (sealed === null) return null;
   const key = keyOf(clusterId, followed);
   const stored = BOOKMARK_ROW.decode(unseal(Buffer.from(sealed, 'base64'), key));
   if (stored?.indexes.length !== GROUP_COUNT) return null;
@@ -91,6 +93,16 @@ export function bookmarkOf(cursor: string, followed: Followed, clusterId: string
   const places = indexes.map((index): Place => (index < 0 ? FROM_THE_BEGINNING : { index }));
   for (const { group, listed } of listings) places[group] = { index: indexes[group] ?? -1, listed };
   return { places, nextGroup, completeAt };
+}
+
+/** Null for a cursor of one of the reader's former queries. Throws ApiError invalid_request. */
+function sealedIn(cursor: string, followed: Followed): string | null {
+  try {
+    return readCursor(cursor, queryOf(followed), isSealed, ADVICE)[0];
+  } catch (error) {
+    if (formerQueries(followed).some((query) => isCursorOf(cursor, query))) return null;
+    throw error;
+  }
 }
 
 function unseal(sealed: Buffer, key: Buffer): Buffer | undefined {

@@ -116,7 +116,7 @@ test('a page in a crowd is the page that its reader gets alone', async () => {
   await fc.assert(property, { numRuns: 2 * ROUNDS, endOnFailure: true });
 });
 
-test('a change in a large room reaches each author, and their number is read once', () =>
+test('a change in a large room reaches each author, and they are not read for each of them', () =>
   withStreams(async (site, streams) => {
     const room = idIn(0, 'room');
     const people = Array.from({ length: 300 }, (_, i) => `u${i}`);
@@ -199,4 +199,16 @@ test('a node that hangs delays only the changes of its own groups', () =>
       await until('a change on this node', () => reader.copy.has(id));
     }
     assert.deepEqual(reader.reported, [here, later]);
+  }));
+
+test('a page does not wait for a host that hangs, if another replica answers', () =>
+  withStreams(async (site) => {
+    const { cursor } = await site.page(null);
+    const ids = [idIn(0), idIn(1)];
+    for (const id of ids) site.run(id, said());
+    site.firstHosts.push('2');
+    site.hanging.add('2');
+    site.leaderless.add(0);
+    const { changes, isDelayed } = await site.page(cursor);
+    assert.deepEqual([changes.map(({ context }) => context), isDelayed], [ids, true]);
   }));

@@ -57,6 +57,8 @@ export class Site {
   readonly removed = new Set<number>();
   /** Nodes that take requests and never answer. */
   readonly hanging = new Set<string>();
+  /** Further hosts of every group, which are asked before the other node. */
+  readonly firstHosts: string[] = [];
   /** Work of both nodes. A visit is any read of a replica, of its rows or of its indexes. */
   readonly counts = { barriers: 0, visits: 0 };
   /** Runs in each barrier. */
@@ -159,7 +161,7 @@ export class Site {
       router: {
         hosts: (group) => group % 2 === self && !this.removed.has(group),
         readsHere: (group) => group % 2 === self && !this.removed.has(group),
-        hostsOf: (group) => (group % 2 === self ? [] : [String(group % 2)]),
+        hostsOf: (group) => [...this.firstHosts, ...(group % 2 === self ? [] : String(group % 2))],
         barrier: async (group) => {
           this.counts.barriers++;
           await this.duringBarrier(group);
