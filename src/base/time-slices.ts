@@ -23,6 +23,7 @@ export const SHARED = {
   changes: ' changes',
   feeds: ' feeds',
   scans: ' scans',
+  pings: ' pings',
   indexes: ' indexes',
   replays: ' replays',
   entries: ' entries',
@@ -112,3 +113,11 @@ function afterMicrotasks(): Promise<void> {
 
 /** Shared, because a thread has one event loop. */
 export const slices = new TimeSlices({ now: () => performance.now(), nextTurn: setImmediate });
+
+/** Makes one short step for each item. A Set or Map may change meanwhile. */
+export async function eachInSlices<T>(items: Iterable<T>, client: string, step: (item: T) => void) {
+  for (const item of items) {
+    if (slices.isOver) await slices.next(client);
+    step(item);
+  }
+}

@@ -15,7 +15,7 @@ import { Batch, compactionFrame, contextFrame, messageFrame, removedFrame, rewou
 import { LogReplay, type Chunk } from './replay.ts';
 import type { StreamRequest } from './request.ts';
 import { BUFFERED_BYTES_MAX, CloseCode, type Sink } from './sinks.ts';
-import { SHARED, slices } from '../base/time-slices.ts';
+import { eachInSlices, SHARED, slices } from '../base/time-slices.ts';
 
 /** One turn of the event loop sends live events for about this long. They wait for no long work. */
 const SLICE_MS = 4;
@@ -523,14 +523,14 @@ export class StreamHub {
   }
 
   private tick(nowMs: number): void {
-    for (const stream of this.streams) {
-      if (stream.state === 'ended') continue;
+    void eachInSlices(this.streams, SHARED.pings, (stream) => {
+      if (stream.state === 'ended') return;
       stream.sink.tick(nowMs);
       const isSlow = stream.state === 'filling' && stream.wasCurrent && stream.behindBytes > BEHIND_BYTES_MAX && nowMs - stream.behindSinceMs > BEHIND_MS_MAX;
-      if (!isSlow) continue;
+      if (!isSlow) return;
       this.evicted++;
       this.end(stream, CloseCode.later, 'the client reads too slowly');
-    }
+    });
     this.leaveLeaderless(nowMs);
   }
 

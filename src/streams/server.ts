@@ -12,6 +12,7 @@ import { contextNotFound } from '../queries/index.ts';
 import { webSocketRefusal } from '../base/base-urls.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError, stopping } from '../base/errors.ts';
+import { eachInSlices, SHARED } from '../base/time-slices.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import { ChangeStreams, type ChangeSource, type ChangesOpening } from './change-streams.ts';
 import { selectDraft } from './draft-feed.ts';
@@ -346,7 +347,9 @@ export class StreamServer {
 
   private tick(nowMs: number): void {
     this.changes.tick(nowMs);
-    for (const relay of this.relays) if (relay.tick(nowMs)) this.relaysEvicted++;
+    void eachInSlices(this.relays, SHARED.pings, (relay) => {
+      if (relay.tick(nowMs)) this.relaysEvicted++;
+    });
   }
 
   private refuseUpgrade(request: IncomingMessage, socket: Duplex, error: unknown): void {

@@ -8,7 +8,7 @@ import { Door, type Arrival } from '../admission-door.ts';
 import { bodyOf } from '../operation.ts';
 import { clientOf } from './callers.ts';
 import type { Leaders } from './leader-headers.ts';
-import { callsModel, isRead } from './rights.ts';
+import { callsModel, isRead, lastingOf } from './rights.ts';
 
 /** A call for a model is two writes, and a request to the upstream. */
 const MODEL_CALL_WEIGHT = 4;
@@ -17,6 +17,8 @@ const BYTES_PER_WEIGHT = 4096;
 
 type Way = Pick<Arrival, 'lane' | 'isHeld'>;
 const READS: Way = { lane: 'reads', isHeld: () => false };
+/** A crowd that reconnects must not hold up other reads. */
+const STREAMS: Way = { lane: 'streams', isHeld: () => false };
 const PAID: Way = { lane: 'paid', isHeld: () => false };
 
 interface Options {
@@ -61,6 +63,7 @@ export function admitCalls(api: FastifyInstance, options: Options): void {
 /** Each leader has a lane, so that a slow or lost one holds up no calls for the others. */
 function wayOf(request: FastifyRequest, { leaders, answersUnstored }: Options): Way {
   if (request.call.followsModel) return PAID;
+  if (lastingOf(request) === 'stream') return STREAMS;
   if (leaders === undefined || !writes(request) || answersUnstored(request)) return READS;
   const { id } = request.params as { readonly id?: string };
   // A call that finds its context later could reach any leader, so such calls spread over the lanes.
