@@ -27,7 +27,7 @@ const FILES_LOW = 4096;
 /** Memory of a busy node without streams, plus the bound on unread frames. */
 const RESERVED_BYTES = 768 * MiB;
 /** Covers a stream with TLS, its socket in the kernel, and garbage that is not yet collected. */
-const STREAM_BYTES = 64 * KiB;
+const STREAM_BYTES = 80 * KiB;
 /** Twice the heap of a stream, so that streams fill at most half of it. */
 const STREAM_HEAP_BYTES = 32 * KiB;
 /** Places beyond those of clients' streams, once for calls and once for other nodes' streams. */

@@ -69,7 +69,7 @@ test('the scarcest resource limits the streams, and the refusal names it', () =>
   const cases: [Partial<Resources>, number | null, number, string][] = [
     [{ files: 20_000, memoryBytes: 2 * GiB }, null, 13_125, 'open files'],
     [{ files: 20_000 }, 100_000, 13_125, 'open files'],
-    [{ files: 65_536, memoryBytes: 2 * GiB }, null, 20_480, 'memory'],
+    [{ files: 65_536, memoryBytes: 2 * GiB }, null, 16_384, 'memory'],
     [{ memoryBytes: GiB / 2 }, null, 512, 'memory'],
     [{ heapBytes: GiB / 4 }, null, 8192, 'the heap'],
     [{}, 100, 100, 'FASTPACA_STREAM_MAX_CONNECTIONS'],
