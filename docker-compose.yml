@@ -21,6 +21,9 @@ x-node: &node
   stop_grace_period: 65s
   ulimits:
     nofile: 65536
+  # Otherwise the kernel buffers up to 4 MiB for each reader that stops reading.
+  sysctls:
+    net.ipv4.tcp_notsent_lowat: 16384
   depends_on:
     postgres:
       condition: service_healthy

@@ -149,12 +149,18 @@ storage:
   # Empty: the default class. Use SSDs: every write waits for the disk.
   className: ""
 
+# Three members with these resources hold 10,000 people, also after the loss of one: docs/install.md#people-online.
 resources:
   requests:
     cpu: "1"
     memory: 2Gi
   limits:
     memory: 4Gi
+
+# Kernel settings of the pods. The kernel buffers up to 4 MiB for each reader that stops reading, which counts against
+# the memory limit. {net.ipv4.tcp_notsent_lowat: "16384"} prevents that. It is off by default, because the kubelet must
+# list it in allowedUnsafeSysctls, and the Pod Security levels baseline and restricted may refuse it.
+sysctls: {}
 
 # hard: one member for each machine. soft: preferred. off: no rule.
 podAntiAffinity: hard

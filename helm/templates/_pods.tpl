@@ -20,6 +20,12 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
+  {{- with .Values.sysctls }}
+  sysctls:
+    {{- range $name, $value := . }}
+    - {name: {{ $name | quote }}, value: {{ kindIs "string" $value | ternary $value (int64 $value) | quote }}}
+    {{- end }}
+  {{- end }}
 {{- end }}
 
 {{- define "fastpaca.container" -}}

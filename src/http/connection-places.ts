@@ -95,6 +95,7 @@ export function dividePlaces(resources: Resources, setting: number | null): Conn
   const lowest = bounds.reduce((a, b) => (b.count < a.count ? b : a));
   const allowed = Math.floor(lowest.count);
   const clients = Math.min(setting ?? allowed, allowed);
+  // A low setting bounds the streams, and leaves each of them a place for a relay.
   const clientPlaces = Math.max(Math.min(2 * clients, allowed), 2 * guaranteed);
   const peers = Math.min(quarter, SPARE_PLACES + Math.floor(clientPlaces / 2));
   const places = Math.min(streamFiles, clientPlaces + peers);

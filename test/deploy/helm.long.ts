@@ -128,7 +128,7 @@ test('each documented value and default reaches its object', async () => {
     'replicas=3': [
       '"storage":"20Gi"', '"updateStrategy":{"type":"RollingUpdate"}', '"from":[{"podSelector":{}}]', '"policyTypes":["Ingress"]', 'Execution":[{"topologyKey":"kubernetes.io/hostname"',
       `"FASTPACA_ZONE","valueFrom":{"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"`, '"requests":{"cpu":"1","memory":"2Gi"}',
-      '!storageClassName', '!ServiceMonitor', '!PrometheusRule', '!ConfigMap', '!CronJob', '!FASTPACA_AUDIT', '!FASTPACA_ARCHIVER', '!FASTPACA_CORS', '!FASTPACA_TENANT', '!upstream',
+      '!storageClassName', '!sysctls', '!ServiceMonitor', '!PrometheusRule', '!ConfigMap', '!CronJob', '!FASTPACA_AUDIT', '!FASTPACA_ARCHIVER', '!FASTPACA_CORS', '!FASTPACA_TENANT', '!upstream',
     ],
     'replicas=5,podAntiAffinity=soft,image.repository=mine,image.tag=v2': ['"replicas":5', '"FASTPACA_CLUSTER_SIZE","value":"3"', 'preferredDuring', '!requiredDuring', '"image":"mine:v2"'],
     'podAntiAffinity=off,auth.existingSecret=mine': ['!podAntiAffinity', '!"kind":"Secret"', '{"name":"mine","key":"api-key"}', '{"name":"mine","key":"cluster-secret"}'],
@@ -137,6 +137,7 @@ test('each documented value and default reaches its object', async () => {
     'service.type=NodePort,service.port=80,service.annotations.a=1a,podLabels.b=2b,podAnnotations.c=3c,networkPolicy.enabled=false,podDisruptionBudget.enabled=false': ['"type":"NodePort"', '"port":80,', '"a":"1a"', '"b":"2b"', '"c":"3c"', '!NetworkPolicy', '!PodDisruptionBudget'],
     'nodeSelector.a=b,tolerations[0].key=c,priorityClassName=high,topologyKey=rack,image.pullSecrets[0].name=pull,clusterDomain=own.test': ['"nodeSelector":{"a":"b"}', '"tolerations":[{"key":"c"}]', '"priorityClassName":"high"', '"topologyKey":"rack"', '"imagePullSecrets":[{"name":"pull"}]', '.svc.own.test:4000'],
     'upstream.url=http://models:8080/v1,upstream.existingSecret=models,networkPolicy.egress.enabled=true,networkPolicy.egress.upstreamTo[0].ipBlock.cidr=192.0.2.0/24': ['{"name":"models","key":"upstream-key"}', '{"port":8080,"protocol":"TCP"}],"to":[{"ipBlock"'],
+    'sysctls.net\\.ipv4\\.tcp_notsent_lowat=16384': ['"sysctls":[{"name":"net.ipv4.tcp_notsent_lowat","value":"16384"}]'],
     'metrics.token=scrape-me-with-this,metrics.serviceMonitor.enabled=true': ['FASTPACA_METRICS_TOKEN', '"credentials":{"name":"demo-fastpaca-metrics","key":"metrics-token"}'],
   };
   for (const [set, parts] of Object.entries(expected)) {

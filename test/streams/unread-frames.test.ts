@@ -1,4 +1,4 @@
-/** The node's bound on unread frames, with real sockets of both transports, with and without TLS. */
+/** The bound on unread frames, with real sockets of both transports, with and without TLS. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
