@@ -68,3 +68,13 @@ test('each leader has a lane, and a large body weighs more', async (t) => {
   assert.deepEqual([small?.weight, heavy?.weight], [1, 3]);
   assert.match(await metrics.registry.metrics(), /^fastpaca_queue_wait_ms_sum 6$/m);
 });
+
+test('streams wait in a lane of their own, and pages of the feed with other reads', async (t) => {
+  const { app } = await appFor(t);
+  const { mock } = t.mock.method(Door.prototype, 'enter', (call: Arrival) => call.refuse());
+  await app.inject({ url: '/v1/contexts/c' });
+  await app.inject({ url: '/v1/changes' });
+  await app.inject({ url: '/v1/changes', headers: { accept: 'text/event-stream' } });
+  const lanes = mock.calls.map((call) => call.arguments[0]?.lane);
+  assert.deepEqual(lanes, ['reads', 'reads', 'streams']);
+});
