@@ -42,6 +42,7 @@ export const SECTIONS: readonly Section[] = [
   { name: 'size', needs: [], measure: size },
   { name: 'disk', needs: [postgres], measure: disk },
   { name: 'live', needs: REDIS, measure: live },
+  { name: 'online', needs: [], measure: online },
   { name: 'cost', needs: [file('conversations'), npmPackage('langchain')], measure: cost },
   {
     name: 'recall',
@@ -153,6 +154,15 @@ async function live(run: Run): Promise<string> {
     'Cores of the servers': 'Server cores',
     p99: 'Token delay: p99, ms',
   });
+}
+
+async function online(run: Run): Promise<string> {
+  const printed = await run({
+    line: 'online',
+    full: '--people 10000 --runs 3 --seconds 10',
+    quick: '--people 12 --runs 1 --seconds 0.2',
+  });
+  return pickColumns(printed, { Figure: 'Figure', Measured: 'Measured' });
 }
 
 async function cost(run: Run, { conversations = '' }: Files): Promise<string> {

@@ -21,6 +21,8 @@ const PEAK = 'peak --runs 1 --warmup 0.1 --capacity 0.1 --peak 0.5 --after 0.5 -
 const RUNS: Readonly<Record<string, RegExp>> = {
   'cost chats.jsonl --budget 4000 --kept 1000': /\| The newest that fit \| \d/,
   'manual peak,failover,size,disk --quick': /Timely[^]*Failover[^]*Memory[^]*screenshot \| \d/,
+  'manual online --quick': /SIGTERM: all readers back, s \| \d[^]*Lost frames \| 0 /,
+  'online --people 12 --runs 2 --seconds 0.2': /p99, ms \| [\d.]+ \([^]*Lost frames \| 0 /,
   [`${PEAK} --subject plain`]: /Elections \| \d/,
   [`${PEAK} --subject python --python ${TOOLS}/python/bin/python`]: /Elections \| \d/,
   [`${PEAK} --subject app-url`]: /gave (\d+) answers, and \1 are stored/,
