@@ -23,6 +23,9 @@ export const PROMISES: Readonly<Record<string, string>> = {
   'a failed write reports its outcome, and a retry applies once': 'replication/outcomes',
   'a backup restores a cluster': 'admin/backup',
 
+  // docs/streams.md and docs/changes.md
+  'a page in a crowd misses no change through a rolling restart': 'deploy/nginx/nginx-crowd',
+
   // docs/upgrade.md
   'the data of all releases keeps working': 'cluster/older-releases',
   'released commands replay by their old rules': 'contexts/released',
