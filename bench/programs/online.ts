@@ -3,7 +3,7 @@
  * goes. Each run has a new cluster. bench/README.md describes the method.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ClusterProcesses } from '../../test/support/processes.ts';
+import { call, ClusterProcesses, type NodeProcess } from '../../test/support/processes.ts';
 import { flag, positive, whole } from '../flags.ts';
 import { timed } from '../load/latencies.ts';
 import { sample } from '../measure/data-directory.ts';
@@ -22,6 +22,7 @@ const { people, runs, seconds } = startProgram('online', {
 
 /** SIGUSR2 makes a node collect its garbage, which would hide the memory of the readers. */
 const NODE_OPTIONS = "--expose-gc --import data:text/javascript,process.on('SIGUSR2',()=>gc())";
+const HEAP_READINGS = 5;
 
 /** One value for each run, by label. */
 const figures = new Map<string, number[]>();
@@ -37,14 +38,29 @@ function addFaults(label: string, count: number): void {
   faults.set(label, (faults.get(label) ?? 0) + count);
 }
 
-/** Sums over the nodes, while nobody writes. */
-async function measureIdle(pids: readonly number[]): Promise<{ cores: number; kib: number }> {
-  for (const pid of pids) process.kill(pid, 'SIGUSR2');
+/** Live objects of a node: the least of several readings, since some include new garbage. */
+async function heapKib({ pid, url }: NodeProcess): Promise<number> {
+  const authorization = `Bearer ${SIGN_IN.FASTPACA_API_KEY}`;
+  const readings: number[] = [];
+  while (readings.length < HEAP_READINGS) {
+    process.kill(pid, 'SIGUSR2');
+    // The node may answer one call before it handles the signal.
+    await call(`${url}/health/ready`);
+    const { text } = await call(`${url}/metrics`, 'GET', undefined, { authorization });
+    readings.push(Number(/^nodejs_heap_size_used_bytes\S* (\d+)/m.exec(text)?.[1]));
+  }
+  return Math.min(...readings) / 1024;
+}
+
+/** Sums over the nodes, while nobody writes. The heap is in KiB. */
+async function measureIdle({ nodes }: ClusterProcesses) {
+  const pids = nodes.map(({ pid }) => pid);
   await sleep(seconds * 1000);
-  const kib = pids.reduce((sum, pid) => sum + 1024 * residentMegabytes(pid, 'RssAnon'), 0);
   const before = sample(pids).cpuSeconds;
   const ms = await timed(() => sleep(seconds * 1000));
-  return { cores: (sample(pids).cpuSeconds - before) / (ms / 1000), kib };
+  const cores = (sample(pids).cpuSeconds - before) / (ms / 1000);
+  const heaps = await Promise.all(nodes.map(heapKib));
+  return { cores, heap: heaps.reduce((sum, kib) => sum + kib) };
 }
 
 /** Returns the p99 of the appends during `work`. */
@@ -58,16 +74,17 @@ async function appendDuring(crowd: Crowd, work: () => Promise<unknown>): Promise
 }
 
 async function measureCosts(cluster: ClusterProcesses, crowd: Crowd): Promise<void> {
-  const pids = cluster.nodes.map(({ pid }) => pid);
-  const nobody = await measureIdle(pids);
+  const nobody = await measureIdle(cluster);
   await crowd.open('stream');
-  const streams = await measureIdle(pids);
+  const streams = await measureIdle(cluster);
   record('Idle cores, streams alone', streams.cores);
-  record('Memory of a stream, KiB', (streams.kib - nobody.kib) / people);
+  record('A stream: heap, KiB', (streams.heap - nobody.heap) / people);
   await crowd.open('feed');
-  const feeds = await measureIdle(pids);
+  const feeds = await measureIdle(cluster);
   record('Idle cores, streams and feeds', feeds.cores);
-  record('Memory of a feed, KiB', (feeds.kib - streams.kib) / people);
+  record('A feed: heap, KiB', (feeds.heap - streams.heap) / people);
+  const resident = cluster.nodes.map(({ pid }) => residentMegabytes(pid, 'RssAnon'));
+  record("A node's memory, MiB", Math.max(...resident));
   record('Append: p99, ms', await appendDuring(crowd, () => sleep(seconds * 1000)));
 }
 
