@@ -18,6 +18,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'gateway',
       'live',
       'manual',
+      'online',
       'peak',
       'recall',
       'recovery',
