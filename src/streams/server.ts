@@ -266,7 +266,10 @@ export class StreamServer {
 
   private begin(opening: Opening, socket: Duplex, sink: Sink): void {
     this.sinks.set(socket, sink);
+    // The head of the answer and the first frames are one packet.
+    socket.cork();
     opening.start(sink);
+    socket.uncork();
     if (this.isClosing) this.disconnect('the node is stopping');
   }
 

@@ -10,10 +10,10 @@ import { ALL_GROUPS, type GroupRouter } from '../all-groups.ts';
 export const LEADER_MS = 1000;
 /** A round that has served a crowd is followed by a pause, so that more of the crowd share the next. */
 const PAUSE_MS_PER_CALL = 4;
-const PAUSE_MS_MAX = 40;
+const PAUSE_MS_MAX = 20;
 
 export interface BarrierParts {
-  readonly router: Pick<GroupRouter, 'hosts' | 'barrier'>;
+  readonly router: Pick<GroupRouter, 'readsHere' | 'barrier'>;
   /** Whether the replica on this node has a leader. */
   readonly isLed: (group: number) => boolean;
 }
@@ -29,7 +29,10 @@ export class BarrierRounds {
     this.#parts = parts;
   }
 
-  /** The groups whose replicas here have every write that was acknowledged before this call. */
+  /**
+   * The groups whose replicas here have every write that was acknowledged before this call. It does
+   * not wait for a disk that lags.
+   */
   currentGroups(): Promise<ReadonlySet<number>> {
     this.#calls++;
     return (this.#next ??= this.#round());
@@ -47,7 +50,7 @@ export class BarrierRounds {
     const current = new Set<number>();
     // All in one turn of the event loop, so that they share one round of messages.
     const barriers = ALL_GROUPS.map(async (group) => {
-      if (!router.hosts(group) || !isLed(group)) return;
+      if (!router.readsHere(group) || !isLed(group)) return;
       if (await router.barrier(group, LEADER_MS).catch(() => false)) current.add(group);
     });
     await Promise.all(barriers);

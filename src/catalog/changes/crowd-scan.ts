@@ -4,14 +4,13 @@
  * reads only the others. A tenant has one scan at a time, and pages that come meanwhile share the next.
  */
 import { setImmediate } from 'node:timers/promises';
-import { GROUP_COUNT } from '../../base/constants.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { SHARED, slices } from '../../base/time-slices.ts';
 import { tenantOf } from '../../contexts/index.ts';
 import { ALL_GROUPS } from '../all-groups.ts';
 import type { Place } from './feed-cursor.ts';
 import { ReaderIndex } from './reader-index.ts';
-import type { GroupPlace, PageQuery, ReplicaChanges } from './replica-changes.ts';
+import type { PageQuery, ReplicaChanges } from './replica-changes.ts';
 
 /** Fewer pages read faster by themselves. */
 const CROWD_MIN = 4;
@@ -19,15 +18,15 @@ const CROWD_MIN = 4;
 const REACH_SLACK = 16;
 const REACH_MAX = 512;
 const GROUPS_AT_ONCE = 16;
-const NO_PLACE = Number.MAX_SAFE_INTEGER;
 
-/** The reader's place after a group that has nothing for it; undefined if it must read the group. */
-export type Skip = (wanted: GroupPlace) => Place | undefined;
+/** The place after a group that has nothing for the page; undefined if the page must read the group. */
+export type Skip = (group: number) => Place | undefined;
 
 type Replicas = Pick<ReplicaChanges, 'endOf' | 'scan'>;
 
-interface Page {
-  readonly wanted: readonly GroupPlace[];
+export interface Page {
+  /** By group; undefined for one that it does not want. */
+  readonly places: readonly (Place | undefined)[];
   readonly query: PageQuery;
 }
 
@@ -72,8 +71,7 @@ export class CrowdScans {
 
 /** What the scan has found for a page. */
 interface Finding {
-  /** The index of its place, by group. NO_PLACE: it lists the group, or reads it elsewhere. */
-  readonly indexes: Float64Array;
+  readonly places: Page['places'];
   /** Groups that may have something for it. */
   readonly groups: Set<number>;
   /** Changes that it may still take. */
@@ -88,7 +86,9 @@ class Scan {
   readonly #open = new Set<Finding>();
   readonly #readers = new ReaderIndex<Finding>();
   /** By group: all changes after `from`, up to `end`, were seen. */
-  readonly #seen = new Map<number, { readonly from: number; readonly end: Place }>();
+  readonly #seen: ({ readonly from: number; readonly end: Place } | undefined)[] = ALL_GROUPS.map(
+    () => undefined,
+  );
 
   constructor(replicas: Replicas, tenant: string) {
     this.#replicas = replicas;
@@ -98,10 +98,7 @@ class Scan {
   async run(pages: readonly Page[]): Promise<this> {
     if (pages.length < CROWD_MIN) return this;
     for (const page of pages) {
-      const indexes = new Float64Array(GROUP_COUNT).fill(NO_PLACE);
-      for (const { group, place } of page.wanted)
-        if (place.listed === undefined) indexes[group] = place.index;
-      const finding = { indexes, groups: new Set<number>(), room: page.query.limit };
+      const finding = { places: page.places, groups: new Set<number>(), room: page.query.limit };
       this.#findings.set(page, finding);
       this.#open.add(finding);
       this.#readers.add(finding, page.query);
@@ -112,10 +109,10 @@ class Scan {
 
   skipOf(page: Page): Skip {
     const finding = this.#findings.get(page);
-    return ({ group, place: { index, listed } }) => {
-      const seen = this.#seen.get(group);
-      if (seen === undefined || listed !== undefined || finding?.groups.has(group))
-        return undefined;
+    return (group) => {
+      const seen = this.#seen[group];
+      const index = indexIn(page.places, group);
+      if (seen === undefined || index === null || finding?.groups.has(group)) return undefined;
       const isCovered = index < 0 || (seen.from <= index && index <= seen.end.index);
       return isCovered ? seen.end : undefined;
     };
@@ -126,34 +123,45 @@ class Scan {
     if (this.#open.size < CROWD_MIN) return;
     const to = this.#replicas.endOf(group);
     const distances = [];
-    for (const { indexes } of this.#open) {
-      const index = indexes[group] ?? NO_PLACE;
-      if (index <= to) distances.push(index < 0 ? 0 : to - index);
+    for (const { places } of this.#open) {
+      const index = indexIn(places, group);
+      if (index !== null && index <= to) distances.push(index < 0 ? 0 : to - index);
     }
     if (distances.length === 0) return;
     const from = to - reachOf(distances);
     const range = { group, from, to, tenant: this.#tenant, withTerms: this.#readers.needsTerms };
-    const isComplete = await this.#replicas.scan(range, ({ context, index }, facts) => {
-      if (facts === 'too many') this.#note(this.#findings.values(), { group, index });
-      else if (facts === null) this.#note(this.#readers.readersById(context), { group, index });
-      else this.#note(this.#readers.readersOf([facts]), { group, index });
+    const isComplete = await this.#replicas.scan(range, (changed, facts) => {
+      const concerned =
+        facts === 'too many'
+          ? this.#findings.values()
+          : this.#readers.readersOf([facts ?? changed]);
+      this.#note(concerned, { group, index: changed.index });
       return this.#open.size >= CROWD_MIN;
     });
-    if (isComplete) this.#seen.set(group, { from, end: { index: to } });
+    if (isComplete) this.#seen[group] = { from, end: { index: to } };
   }
 
   #note(findings: Iterable<Finding>, { group, index }: { group: number; index: number }): void {
     for (const finding of findings) {
-      if (index <= (finding.indexes[group] ?? NO_PLACE)) continue;
+      const own = indexIn(finding.places, group);
+      if (own === null || own < 0 || index <= own) continue;
       finding.groups.add(group);
       if (--finding.room === 0) this.#open.delete(finding);
     }
   }
 }
 
+/** Null if the page lists the group, or does not want it. */
+function indexIn(places: Page['places'], group: number): number | null {
+  const place = places[group];
+  return place === undefined || place.listed !== undefined ? null : place.index;
+}
+
 /** How far back the scan goes. A reader who is much further behind must not hold up the crowd. */
 function reachOf(distances: readonly number[]): number {
-  const sorted = new Float64Array(distances).sort();
+  const farthest = distances.reduce((a, b) => Math.max(a, b));
+  if (farthest <= REACH_SLACK) return farthest;
+  const sorted = distances.toSorted((a, b) => a - b);
   const median = sorted[(sorted.length - 1) >> 1] ?? 0;
   const reachMax = Math.min(REACH_MAX, 2 * median + REACH_SLACK);
   return sorted.findLast((distance) => distance <= reachMax) ?? 0;

@@ -30,6 +30,8 @@ const UNNOTED = 'unnoted';
 export class ReaderIndex<Reader> {
   /** An id counts as a prefix. */
   readonly #byPrefix = new Map<Key, Set<Reader>>();
+  /** Of all prefixes so far. The length of an id bounds them. */
+  readonly #prefixLengths = new Set<number>();
   readonly #byTerm = new Map<Key, Set<Reader>>();
   readonly #filings = new Map<Reader, Filing<Reader>>();
 
@@ -43,6 +45,7 @@ export class ReaderIndex<Reader> {
     const filing = this.#filingsOf(followed).reduce((a, b) => (crowdOf(b) < crowdOf(a) ? b : a));
     const { table, keys } = filing;
     for (const key of keys) table.set(key, (table.get(key) ?? new Set()).add(reader));
+    if (table === this.#byPrefix) for (const key of keys) this.#prefixLengths.add(`${key}`.length);
     this.#filings.set(reader, filing);
   }
 
@@ -57,19 +60,19 @@ export class ReaderIndex<Reader> {
     }
   }
 
-  /** A reader may come more than once. */
-  readersOf(changes: readonly Facts[]): Reader[] {
-    const found = new Set<Set<Reader> | undefined>();
+  /** A reader may come more than once. A change without `terms` finds only readers by id. */
+  readersOf(changes: readonly (Facts | Pick<Facts, 'context'>)[]): Reader[] {
+    const found = new Set<Set<Reader>>();
+    const add = (readers: Set<Reader> | undefined): unknown => readers && found.add(readers);
     for (const change of changes) {
-      for (const prefix of prefixesOf(change.context)) found.add(this.#byPrefix.get(prefix));
-      for (const key of termKeysOf(change)) found.add(this.#byTerm.get(key));
+      const { context } = change;
+      // The empty prefix is that of the contexts without a tenant.
+      for (const length of this.#prefixLengths)
+        if (length > 0 || tenantOf(context) === '')
+          add(this.#byPrefix.get(context.slice(0, length)));
+      if ('terms' in change) for (const key of termKeysOf(change)) add(this.#byTerm.get(key));
     }
-    return [...found].flatMap((readers) => [...(readers ?? [])]);
-  }
-
-  /** Only the readers that are filed by id. */
-  readersById(context: string): Reader[] {
-    return prefixesOf(context).flatMap((prefix) => [...(this.#byPrefix.get(prefix) ?? [])]);
+    return [...found].flatMap((readers) => [...readers]);
   }
 
   #filingsOf(followed: Followed): Filing<Reader>[] {
@@ -86,14 +89,6 @@ export class ReaderIndex<Reader> {
     const keys = patterns === undefined ? [prefix] : [...patterns.prefixes, ...patterns.ids];
     return [{ table: this.#byPrefix, keys }, ...byTerm];
   }
-}
-
-/** From the prefix of its tenant up to the whole id. */
-function prefixesOf(context: string): string[] {
-  const prefixes = [];
-  for (let end = storedId(tenantOf(context), '').length; end <= context.length; end++)
-    prefixes.push(context.slice(0, end));
-  return prefixes;
 }
 
 function termKeysOf({ context, status, terms, departed }: Facts): Key[] {

@@ -46,19 +46,20 @@ async function afterBatches(streams: Streams, count: number): Promise<void> {
 }
 
 for (const [name, feedOf] of Object.entries(FEEDS)) {
-  for (const source of ['memory', 'the indexes']) {
+  for (const source of ['memory', 'the indexes', 'another node']) {
     test(`feeds that open together share barriers and visits: by ${name}, from ${source}`, () =>
       withStreams(async (site) => {
+        site.soleHost = source === 'another node' ? 1 : 0;
         const queries = queriesOf(feedOf);
         const firsts = await Promise.all(queries.map((query) => site.page(null, query)));
         for (const id of OTHERS) write(site, id, 'somebody');
-        if (source !== 'memory') site.forgetRecent();
+        if (source === 'the indexes') site.forgetRecent();
         const { barriers, visits } = await counted(site, async () => {
           const again = queries.map((query, i) => site.page(firsts[i]?.cursor ?? '', query));
           for (const page of await Promise.all(again))
             assert.deepEqual([page.changes, page.hasMore, page.isDelayed], [[], false, false]);
         });
-        assert.ok(barriers <= 2 * GROUP_COUNT, `${barriers} barriers`);
+        assert.equal(barriers, GROUP_COUNT);
         assert.ok(visits <= 2 * GROUP_COUNT + 10 * OTHERS.length, `${visits} visits`);
       }));
   }
@@ -137,6 +138,7 @@ test('a change in a large room reaches each author, and they are not read for ea
 
 test('a barrier serves no page that was asked for after it began', () =>
   withStreams(async (site) => {
+    site.soleHost = 0;
     const { cursor } = await site.page(null);
     const held = Promise.withResolvers<void>();
     site.duringBarrier = () => held.promise;
@@ -162,8 +164,6 @@ test('a page is not read for a reader who has left', () =>
     site.duringBarrier = async () => {
       client = () => assert.fail(hasLeft);
     };
-    site.removed.add(1);
-    site.hanging.add('1');
     const { visits } = await counted(site, () =>
       assert.rejects(
         site.page('0', EVERYTHING, 0, () => client()),

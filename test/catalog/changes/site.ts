@@ -63,6 +63,8 @@ export class Site {
   readonly counts = { barriers: 0, visits: 0 };
   /** Runs in each barrier. */
   duringBarrier = async (_group: number): Promise<void> => undefined;
+  /** The node that hosts all groups; null: each hosts half. */
+  soleHost: number | null = null;
   now = 1_750_000_000_000;
   clusterId = 'first';
   format = COMMAND_FORMAT;
@@ -144,6 +146,8 @@ export class Site {
   #node(self: number): Changes {
     const { storage } = this;
     const isUsed = (group: number): boolean => group < USED_GROUPS.length;
+    const hostOf = (group: number): number => this.soleHost ?? group % 2;
+    const hosts = (group: number): boolean => hostOf(group) === self && !this.removed.has(group);
     const visit = <T>(result: T): T => {
       this.counts.visits++;
       return result;
@@ -159,9 +163,12 @@ export class Site {
       recent: this.recent,
       appliedIndex: (group) => visit(this.#appliedIndex(group)),
       router: {
-        hosts: (group) => group % 2 === self && !this.removed.has(group),
-        readsHere: (group) => group % 2 === self && !this.removed.has(group),
-        hostsOf: (group) => [...this.firstHosts, ...(group % 2 === self ? [] : String(group % 2))],
+        hosts,
+        readsHere: hosts,
+        hostsOf: (group) => [
+          ...this.firstHosts,
+          ...(hostOf(group) === self ? [] : `${hostOf(group)}`),
+        ],
         barrier: async (group) => {
           this.counts.barriers++;
           await this.duringBarrier(group);
