@@ -132,3 +132,8 @@ export function isErasure(error: unknown): boolean {
   if (!(error instanceof ApiError)) return false;
   return error.code === 'context_purged' || error.fields['reason'] === 'erased';
 }
+
+/** Ends the work for a caller who has gone. Nobody reads it. */
+export function disconnected(): ApiError {
+  return new ApiError('invalid_request', 'The client disconnected before its answer was ready.');
+}

@@ -98,7 +98,8 @@ export function dividePlaces(resources: Resources, setting: number | null): Conn
   // A low setting bounds the streams, and leaves each of them a place for a relay.
   const clientPlaces = Math.max(Math.min(2 * clients, allowed), 2 * guaranteed);
   const peers = Math.min(quarter, SPARE_PLACES + Math.floor(clientPlaces / 2));
-  const places = Math.min(streamFiles, clientPlaces + peers);
+  // Other nodes' streams take memory too, so only as many as in 0.4.0 come on top of the clients'.
+  const places = Math.min(streamFiles, clientPlaces + Math.min(peers, SPARE_PLACES + guaranteed));
   const limitedBy = clients === setting ? 'FASTPACA_STREAM_MAX_CONNECTIONS' : lowest.limitedBy;
   return {
     connections: Math.min(files, places + SPARE_PLACES),

@@ -4,7 +4,7 @@
  * relays takes one.
  */
 import type { Duplex } from 'node:stream';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, disconnected } from '../base/errors.ts';
 
 export interface StreamLimits {
   /** Streams of this node's clients. */
@@ -44,8 +44,9 @@ export class StreamPlaces {
     this.#connections = connections;
   }
 
-  /** Throws ApiError overloaded. */
+  /** Throws ApiError overloaded, and for a closed socket, whose place nothing would free. */
   addClient(socket: Duplex): void {
+    if (socket.destroyed) throw disconnected();
     const { clients, limitedBy } = this.#limits;
     if (this.clients.size >= clients) {
       const message = `This node has ${clients} open streams, the limit set by ${limitedBy}.`;

@@ -104,3 +104,16 @@ test('a connection to another node counts among all connections', () => {
   places.releaseRelay();
   assert.equal(places.takeRelay(), null);
 });
+
+test('a client that has gone before its stream is admitted takes no place', () => {
+  const places = nodeWith({});
+  assert.throws(() => places.addClient(new PassThrough().destroy()), /disconnected/);
+  assert.equal(places.clients.size, 0);
+});
+
+test("other nodes' streams exceed the estimate of memory by no more than in 0.4.0", () => {
+  const resources = { ...AMPLE, files: 65_536, memoryBytes: 2 * GiB };
+  const places = nodeWith(resources);
+  const counts = [addClients(places).count, addPeers(places).count];
+  assert.deepEqual(counts, [16_384, released(resources, null).peers]);
+});

@@ -16,7 +16,7 @@ import { isTenantName, TENANT_NAMES } from '../../base/tenant-names.ts';
 import { storedId } from '../../contexts/index.ts';
 import { invalid } from '../../base/validation.ts';
 import { checkContextId } from '../../base/context-id.ts';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, disconnected } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import { modelApiOf } from '../upstream-calls.ts';
 import { bearerOf, checking } from './guards.ts';
@@ -73,10 +73,13 @@ export function clientOf(request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip
 }
 
 /** `name` as a ClientName, which throws once the caller has disconnected. */
-export function whileConnected({ raw: { socket } }: FastifyRequest, name: string): ClientName {
+export function whileConnected(
+  { raw: { socket } }: FastifyRequest,
+  name: () => string,
+): ClientName {
   return () => {
-    if (!socket.destroyed) return name;
-    throw new ApiError('invalid_request', 'The client disconnected before its answer was ready.');
+    if (!socket.destroyed) return name();
+    throw disconnected();
   };
 }
 
@@ -131,7 +134,7 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
     request.arrivedAt = performance.now();
     const refuse = (error: unknown): void => void (request.failure = error as Error);
     try {
-      const address = (): string => whileConnected(request, networkOf(request.ip))();
+      const address = whileConnected(request, () => networkOf(request.ip));
       const found = authenticator.identify(credentialOf(request), address);
       if (found instanceof Promise) {
         const accepted = found.then((grant) => accept(request, grant));

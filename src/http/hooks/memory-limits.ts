@@ -4,8 +4,8 @@
  */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
-import { ApiError } from '../../base/errors.ts';
 import { BodyPlace, SMALL_BYTES } from './body-place.ts';
+import { whileConnected } from './callers.ts';
 import { hasKnownEncoding, isPacked, PACKING_RATIO, Unpacker } from './packed-bodies.ts';
 import { WaitingBodies } from './waiting-bodies.ts';
 import { callsModel, isReading } from './rights.ts';
@@ -142,10 +142,7 @@ export class LargeAnswers {
 
   /** Resolves to the result of `make` once there is room for its body. Rejects with ApiError overloaded. */
   hold<A extends { readonly body: Buffer }>(request: FastifyRequest, reply: FastifyReply, make: (client: ClientName) => Promise<A>): Promise<A> {
-    const client = (): string => {
-      if (reply.raw.closed) throw new ApiError('invalid_request', 'The client disconnected before its answer was ready.');
-      return this.limits.clientOf(request);
-    };
+    const client = whileConnected(request, () => this.limits.clientOf(request));
     // Not async: the variables of an async function would keep the answer in memory while its client waits.
     return make(client).then((answer) => {
       const bytes = answer.body.length;
