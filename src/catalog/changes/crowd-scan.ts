@@ -10,7 +10,7 @@ import { tenantOf } from '../../contexts/index.ts';
 import { ALL_GROUPS } from '../all-groups.ts';
 import type { Place } from './feed-cursor.ts';
 import { ReaderIndex } from './reader-index.ts';
-import type { PageQuery, ReplicaChanges } from './replica-changes.ts';
+import type { ChangesQuery, ReplicaChanges } from './replica-changes.ts';
 
 /** Fewer pages read faster by themselves. */
 const CROWD_MIN = 4;
@@ -27,7 +27,7 @@ type Replicas = Pick<ReplicaChanges, 'endOf' | 'scan'>;
 export interface Page {
   /** By group; undefined for one that it does not want. */
   readonly places: readonly (Place | undefined)[];
-  readonly query: PageQuery;
+  readonly query: ChangesQuery;
 }
 
 interface Crowd {
@@ -130,12 +130,9 @@ class Scan {
     if (distances.length === 0) return;
     const from = to - reachOf(distances);
     const range = { group, from, to, tenant: this.#tenant, withTerms: this.#readers.needsTerms };
-    const isComplete = await this.#replicas.scan(range, (changed, facts) => {
-      const concerned =
-        facts === 'too many'
-          ? this.#findings.values()
-          : this.#readers.readersOf([facts ?? changed]);
-      this.#note(concerned, { group, index: changed.index });
+    const isComplete = await this.#replicas.scan(range, ({ change, index, isLargeRoom }) => {
+      const concerned = isLargeRoom ? [this.#findings.values()] : this.#readers.readersOf(change);
+      for (const findings of concerned) this.#note(findings, { group, index });
       return this.#open.size >= CROWD_MIN;
     });
     if (isComplete) this.#seen[group] = { from, end: { index: to } };

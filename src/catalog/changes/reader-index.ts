@@ -10,9 +10,7 @@ import { alternativesOf, personAmong, personHash } from '../../contexts/index.ts
 import { storedId, tenantOf } from '../../contexts/index.ts';
 import { isWholeTenant } from '../../queries/index.ts';
 import type { Followed } from './feed-cursor.ts';
-import type { LiveChange } from './report.ts';
-
-type Facts = Pick<LiveChange, 'context' | 'status' | 'terms' | 'departed'>;
+import type { Facts } from './report.ts';
 
 /** A reader's entries for one of its filters. The first key is the most telling. */
 interface Filing<Reader> {
@@ -60,19 +58,17 @@ export class ReaderIndex<Reader> {
     }
   }
 
-  /** A reader may come more than once. A change without `terms` finds only readers by id. */
-  readersOf(changes: readonly (Facts | Pick<Facts, 'context'>)[]): Reader[] {
-    const found = new Set<Set<Reader>>();
-    const add = (readers: Set<Reader> | undefined): unknown => readers && found.add(readers);
-    for (const change of changes) {
-      const { context } = change;
+  /** Sets of readers, which may overlap. A change without `terms` finds only readers by id. */
+  readersOf(change: Facts | Pick<Facts, 'context'>): ReadonlySet<Reader>[] {
+    const { context } = change;
+    const found = [];
+    for (const length of this.#prefixLengths) {
       // The empty prefix is that of the contexts without a tenant.
-      for (const length of this.#prefixLengths)
-        if (length > 0 || tenantOf(context) === '')
-          add(this.#byPrefix.get(context.slice(0, length)));
-      if ('terms' in change) for (const key of termKeysOf(change)) add(this.#byTerm.get(key));
+      if (length > context.length || (length === 0 && tenantOf(context) !== '')) continue;
+      found.push(this.#byPrefix.get(context.slice(0, length)));
     }
-    return [...found].flatMap((readers) => [...readers]);
+    if ('terms' in change) for (const key of termKeysOf(change)) found.push(this.#byTerm.get(key));
+    return found.filter((readers) => readers !== undefined);
   }
 
   #filingsOf(followed: Followed): Filing<Reader>[] {

@@ -12,12 +12,15 @@ export interface Change {
 }
 
 /** A change for all readers. Each matches it against its own filters. */
-export interface LiveChange extends Change {
-  readonly index: number;
+export interface Facts extends Change {
   /** The terms under which the index of metadata has the context. */
   readonly terms: readonly string[];
   /** Hashes of the people whose listings it has left. Absent after a purge that has not noted them. */
   readonly departed?: readonly number[];
+}
+
+export interface LiveChange extends Facts {
+  readonly index: number;
 }
 
 /** A reader's view of a context in its scope. */
@@ -26,7 +29,7 @@ export interface View {
   readonly person: string | null;
   /** The context has all its terms. */
   readonly matches: boolean;
-  /** As in LiveChange; null if they are not noted. */
+  /** As in Facts; null if they are not noted. */
   readonly departed: () => ReadonlySet<number> | null;
 }
 

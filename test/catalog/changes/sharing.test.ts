@@ -50,7 +50,8 @@ for (const [name, feedOf] of Object.entries(FEEDS)) {
     test(`feeds that open together share barriers and visits: by ${name}, from ${source}`, () =>
       withStreams(async (site) => {
         site.soleHost = source === 'another node' ? 1 : 0;
-        const queries = queriesOf(feedOf);
+        // No more pages of one client are in flight at another node.
+        const queries = queriesOf(feedOf).slice(0, source === 'another node' ? 24 : READERS);
         const firsts = await Promise.all(queries.map((query) => site.page(null, query)));
         for (const id of OTHERS) write(site, id, 'somebody');
         if (source === 'the indexes') site.forgetRecent();
@@ -211,4 +212,43 @@ test('a page does not wait for a host that hangs, if another replica answers', (
     site.leaderless.add(0);
     const { changes, isDelayed } = await site.page(cursor);
     assert.deepEqual([changes.map(({ context }) => context), isDelayed], [ids, true]);
+  }));
+
+test('a node has a bounded number of pages in flight at another', () =>
+  withStreams(async (site) => {
+    const { cursor } = await site.page(null);
+    site.firstHosts.push('2');
+    site.hanging.add('2');
+    const pages = await Promise.all(Array.from({ length: READERS }, () => site.page(cursor)));
+    assert.ok(pages.every(({ isDelayed }) => !isDelayed));
+    assert.ok(site.unanswered > 0 && site.unanswered <= 32, `${site.unanswered} requests`);
+  }));
+
+test('a stream that is woken examines only the changes that have woken it', () =>
+  withStreams(async (site, streams) => {
+    const people = Array.from({ length: READERS }, (_, i) => `u${i}`);
+    let examined = 0;
+    // Whether a change is in a reader's scope is asked first.
+    const watched = (query: ChangesQuery): ChangesQuery =>
+      Object.defineProperty(query, 'patterns', { get: () => void examined++ });
+    const queries = people.map((person) => watched(FEEDS['user']?.(person) ?? assert.fail()));
+    const readers = await Promise.all(queries.map((query) => streams.open(query, null)));
+    await afterBatches(streams, 2);
+    examined = 0;
+    for (const [i, person] of people.entries()) site.run(idIn(i % 3, `${person}/`), said(person));
+    await until('all changes', () => readers.every(({ copy }) => copy.size === 1));
+    assert.ok(examined >= READERS && examined <= 5 * READERS, `${examined} changes`);
+  }));
+
+test('a stream that fails ends alone', () =>
+  withStreams(async (site, streams) => {
+    const [broken, sound] = [
+      await streams.open(EVERYTHING, null),
+      await streams.open(EVERYTHING, null),
+    ];
+    const fault = new Error('the connection cannot be written');
+    broken.write = () => assert.fail(fault);
+    site.run(idIn(0), said());
+    await until('the other stream', () => sound.copy.size === 1);
+    assert.deepEqual([broken.isClosed, streams.failures], [true, [fault]]);
   }));

@@ -57,6 +57,8 @@ export class Site {
   readonly removed = new Set<number>();
   /** Nodes that take requests and never answer. */
   readonly hanging = new Set<string>();
+  /** Requests that those have taken. */
+  unanswered = 0;
   /** Further hosts of every group, which are asked before the other node. */
   readonly firstHosts: string[] = [];
   /** Work of both nodes. A visit is any read of a replica, of its rows or of its indexes. */
@@ -188,7 +190,7 @@ export class Site {
       isUp: () => true,
       handle: (kind, handler) => void this.#handlers.set(`${self} ${kind}`, handler),
       request: (...[node, kind, body, , done]) => {
-        if (this.hanging.has(node)) return;
+        if (this.hanging.has(node)) return void this.unanswered++;
         const handler = this.#handlers.get(`${node} ${kind}`) ?? assert.fail();
         const reply = (answer: Uint8Array): void => done(null, answer);
         void handler(body, reply)?.then(reply);
