@@ -1,6 +1,7 @@
 /** Readers of the feed share their work: a further one adds no barrier, and visits no idle group. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import fc from 'fast-check';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import type { ChangesQuery } from '../../../src/catalog/index.ts';
@@ -51,7 +52,7 @@ for (const [name, feedOf] of Object.entries(FEEDS)) {
       withStreams(async (site) => {
         site.soleHost = source === 'another node' ? 1 : 0;
         // No more pages of one client are in flight at another node.
-        const queries = queriesOf(feedOf).slice(0, source === 'another node' ? 24 : READERS);
+        const queries = queriesOf(feedOf).slice(0, source === 'another node' ? 16 : READERS);
         const firsts = await Promise.all(queries.map((query) => site.page(null, query)));
         for (const id of OTHERS) write(site, id, 'somebody');
         if (source === 'the indexes') site.forgetRecent();
@@ -214,14 +215,19 @@ test('a page does not wait for a host that hangs, if another replica answers', (
     assert.deepEqual([changes.map(({ context }) => context), isDelayed], [ids, true]);
   }));
 
-test('a node has a bounded number of pages in flight at another', () =>
+test('few pages that list contexts run at once, and those that wait too long are refused', (t) =>
   withStreams(async (site) => {
-    const { cursor } = await site.page(null);
-    site.firstHosts.push('2');
-    site.hanging.add('2');
-    const pages = await Promise.all(Array.from({ length: READERS }, () => site.page(cursor)));
-    assert.ok(pages.every(({ isDelayed }) => !isDelayed));
-    assert.ok(site.unanswered > 0 && site.unanswered <= 32, `${site.unanswered} requests`);
+    site.soleHost = 1;
+    site.hanging.add('1');
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    const refusals: unknown[] = [];
+    for (let i = 0; i < READERS; i++) site.page('0').catch(({ code }) => refusals.push(code));
+    while (site.unanswered === 0) await setImmediate();
+    t.mock.timers.tick(30_000);
+    await setImmediate();
+    t.mock.timers.reset();
+    assert.equal(site.unanswered, 4);
+    assert.deepEqual(refusals, Array(READERS - 4).fill('overloaded'));
   }));
 
 test('a stream that is woken examines only the changes that have woken it', () =>
