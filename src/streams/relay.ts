@@ -15,8 +15,11 @@ const FRAME_BYTES_MAX = 256 * 1024 * 1024;
 /** A client that reads nothing for this long while frames wait is too slow. */
 const PAUSED_MS_MAX = 10_000;
 
+/** Header of the other node's handshake, with the id that precedes the events. Nodes of 0.4.0 send none. */
+export const FIRST_ID_HEADER = 'fastpaca-first-id';
+
 /** `ended`: there is nothing to send (server-sent events only). */
-export type DialOutcome = { readonly ws: WebSocket } | { readonly refused: ApiError } | { readonly ended: true };
+export type DialOutcome = { readonly ws: WebSocket; readonly firstId: string | null } | { readonly refused: ApiError } | { readonly ended: true };
 
 export interface DialOptions {
   /** Connects to another node and authenticates with the key of the cluster. */
@@ -35,9 +38,11 @@ export function dialPeer(address: string, target: string, { createConnection, ti
         resolve(status === 204 ? { ended: true } : { refused: refusalOf(status, body) });
       });
     });
+    let firstId: string | null = null;
+    ws.once('upgrade', ({ headers }) => (firstId = headers[FIRST_ID_HEADER]?.toString() ?? null));
     ws.once('open', () => {
       ws.pause();
-      resolve({ ws });
+      resolve({ ws, firstId });
     });
   });
 }

@@ -18,7 +18,7 @@ import { ChangeStreams, type ChangeSource, type ChangesOpening } from './change-
 import { selectDraft } from './draft-feed.ts';
 import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
-import { dialPeer, Relay, type DialOptions, type DialOutcome } from './relay.ts';
+import { dialPeer, FIRST_ID_HEADER, Relay, type DialOptions, type DialOutcome } from './relay.ts';
 import { acceptsEvents, CLIENT_STREAM_PATH, parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, type StreamRequest } from './request.ts';
 import { CLOSE_TIMEOUT_MS } from './send-queue.ts';
 import { CloseCode, SocketSink, SseSink, type Sink } from './sinks.ts';
@@ -56,8 +56,8 @@ interface StreamServerOptions extends HubSource, Omit<ChangeSource, 'shares'>, D
   readonly logger: Logger;
 }
 
-/** Source of a stream's frames. */
-type Origin = { readonly at: 'here' } | { readonly at: 'peer'; readonly ws: WebSocket };
+/** Source of a stream's frames. For `firstId`, see firstIdOf. */
+type Origin = ({ readonly at: 'here' } | { readonly at: 'peer'; readonly ws: WebSocket }) & { readonly firstId: string | null };
 
 /** A stream that is ready for its connection. */
 interface Opening {
@@ -82,6 +82,8 @@ export class StreamServer {
   private readonly unread = new UnreadFrames();
   /** Upgrades in the router, with the bytes that followed each. */
   private readonly upgrades = new WeakMap<IncomingMessage, Buffer>();
+  /** By the upgrade of another node. */
+  private readonly firstIds = new WeakMap<IncomingMessage, string | null>();
   private readonly sinks = new WeakMap<Duplex, Sink>();
   /** Both are set by `mount`. */
   private api: FastifyInstance | null = null;
@@ -96,6 +98,10 @@ export class StreamServer {
     this.hub = new StreamHub(options);
     this.changes = new ChangeStreams(options);
     this.server.on('wsClientError', (error, socket, request) => this.refuseUpgrade(request, socket, new ApiError('invalid_request', `This is not a WebSocket handshake: ${error.message}.`, { path: 'Upgrade' })));
+    this.server.on('headers', (lines, request) => {
+      const firstId = this.firstIds.get(request) ?? null;
+      if (firstId !== null) lines.push(`${FIRST_ID_HEADER}: ${firstId}`);
+    });
     // setImmediate: after received data is read, as in the hub.
     this.ticker = setInterval(() => setImmediate(() => this.tick(performance.now())), TICK_MS);
     this.ticker.unref();
@@ -283,18 +289,19 @@ export class StreamServer {
       const relay = new Relay(origin.ws, sink, () => this.relays.delete(relay));
       this.relays.add(relay);
     }
+    if (origin.firstId !== null && sink.encoding === 'sse') sink.write(Buffer.from(`id: ${origin.firstId}\n\n`));
   }
 
   private async find(stream: StreamRequest, isEvents: boolean): Promise<Origin | null> {
     const group = groupOf(stream.context);
-    const originHere = (header: ContextHeader): Origin | null => (isEvents && this.hasEnded(header, stream) ? null : { at: 'here' });
+    const originHere = (header: ContextHeader): Origin | null => (isEvents && this.hasEnded(header, stream) ? null : { at: 'here', firstId: firstIdOf(header, stream) });
     const isFirstChoice = this.options.readsHere(group);
     const header = isFirstChoice ? await this.localHeader(stream.context, group) : null;
     if (header !== null) return originHere(header);
     let refused = new ApiError('raft_unavailable', `No node that hosts Raft group ${group} can be reached. Retry.`);
     for (const address of this.options.hostAddresses(group)) {
       const outcome = await this.dial(address, peerStreamTarget(stream, isEvents));
-      if ('ws' in outcome) return { at: 'peer', ws: outcome.ws };
+      if ('ws' in outcome) return { at: 'peer', ...outcome };
       if ('ended' in outcome) return null;
       refused = outcome.refused;
       // Other errors are the same on every node.
@@ -344,8 +351,9 @@ export class StreamServer {
     // The other node may have given up during the barrier, and a closed socket would keep its place.
     if (socket.destroyed) return;
     this.places.addPeer(socket);
+    this.firstIds.set(request, firstIdOf(header, stream));
     if (stream.isEvents && this.hasEnded(header, stream)) socket.end('HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n');
-    else this.server.handleUpgrade(request, socket, head, (ws) => this.begin({ start: (sink) => this.start(sink, stream, { at: 'here' }) }, socket, new SocketSink(ws, socket, { kind: 'peer', unread: this.unread })));
+    else this.server.handleUpgrade(request, socket, head, (ws) => this.begin({ start: (sink) => this.start(sink, stream, { at: 'here', firstId: null }) }, socket, new SocketSink(ws, socket, { kind: 'peer', unread: this.unread })));
   }
 
   private tick(nowMs: number): void {
@@ -367,6 +375,11 @@ export class StreamServer {
       response.end(`${JSON.stringify(known.toBody())}\n`);
     });
   }
+}
+
+/** Events without a cursor begin with an id, or an EventSource that reconnects before its first event would miss the changes in between. */
+function firstIdOf({ status, version }: ContextHeader, { cursor, draft }: StreamRequest): string | null {
+  return cursor === null && draft === null && status === 'active' ? String(version) : null;
 }
 
 /**

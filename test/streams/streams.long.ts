@@ -409,6 +409,19 @@ describe('five nodes with three replicas of each group, and an API key', () => {
     }
   });
 
+  test('events without a cursor begin with an id, so a reconnection misses nothing', async () => {
+    const post = (text: string) => call(`${urls[0]}/v1/contexts/live/messages`, 'POST', { create: true, message: message(text) }, KEY);
+    for (const [i, url] of urls.entries()) {
+      await post('before');
+      const first = await SseClient.open(`${url}/v1/contexts/live/stream`, KEY);
+      await until('the id', () => first.lastId !== null, 10_000).finally(() => first.close());
+      assert.deepEqual([first.lastId, first.events], [`${2 * i + 1}`, []]);
+      await post('between');
+      const second = await SseClient.open(`${url}/v1/contexts/live/stream`, { ...KEY, 'last-event-id': `${first.lastId}` });
+      await until('the message', () => second.events.some(({ data }) => data.includes('between'))).finally(() => second.close());
+    }
+  });
+
   test('when a node dies, streams relayed from it are closed and resume without a gap', async () => {
     const { json } = await call(`${urls[0]}/v1/cluster`, 'GET', undefined, KEY);
     const groups = json['groups'] as { replicas: string[] }[];

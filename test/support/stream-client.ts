@@ -108,6 +108,8 @@ export class SseClient {
   readonly status: number;
   readonly headers: IncomingMessage['headers'];
   readonly events: SseEvent[] = [];
+  /** As an EventSource would send it in Last-Event-ID. */
+  lastId: string | null = null;
   isOver = false;
   private readonly response: IncomingMessage;
 
@@ -149,6 +151,7 @@ export class SseClient {
       if (line.startsWith('data: ')) data.push(line.slice(6));
       if (line.startsWith('id: ')) id = line.slice(4);
     }
+    this.lastId = id ?? this.lastId;
     if (data.length > 0) this.events.push({ id, data: data.join('\n') });
   }
 }
