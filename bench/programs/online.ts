@@ -74,6 +74,8 @@ async function appendDuring(crowd: Crowd, work: () => Promise<unknown>): Promise
 }
 
 async function measureCosts(cluster: ClusterProcesses, crowd: Crowd): Promise<void> {
+  // Warms up the nodes, which have not counted a token yet.
+  await appendDuring(crowd, () => sleep(seconds * 1000));
   const nobody = await measureIdle(cluster);
   await crowd.open('stream');
   const streams = await measureIdle(cluster);
