@@ -74,8 +74,6 @@ async function appendDuring(crowd: Crowd, work: () => Promise<unknown>): Promise
 }
 
 async function measureCosts(cluster: ClusterProcesses, crowd: Crowd): Promise<void> {
-  // Warms up the nodes, which have not counted a token yet.
-  await appendDuring(crowd, () => sleep(seconds * 1000));
   const nobody = await measureIdle(cluster);
   await crowd.open('stream');
   const streams = await measureIdle(cluster);
@@ -87,6 +85,8 @@ async function measureCosts(cluster: ClusterProcesses, crowd: Crowd): Promise<vo
   record('A feed: heap, KiB', (feeds.heap - streams.heap) / people);
   const resident = cluster.nodes.map(({ pid }) => residentMegabytes(pid, 'RssAnon'));
   record("A node's memory, MiB", Math.max(...resident));
+  // Warms up the nodes, which have not counted a token yet.
+  await appendDuring(crowd, () => sleep(seconds * 1000));
   record('Append: p99, ms', await appendDuring(crowd, () => sleep(seconds * 1000)));
 }
 
