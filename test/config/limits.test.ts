@@ -52,7 +52,8 @@ function bodies(bytes: number, bodyBytesMax: number): Call {
 function answers(length: number, raw: object = { once() {} }): Call {
   const held = new LargeAnswers(LIMITS);
   const make = async () => ({ body: { length } as Buffer });
-  return (client) => held.hold({ id: client() } as never, { raw } as never, make);
+  return (client) =>
+    held.hold({ id: client(), raw: { socket: {} } } as never, { raw } as never, make);
 }
 
 /** Running and waiting calls together; of bodies and answers, those that get room in time. */
