@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
+import type { Duplex } from 'node:stream';
 import { describe, test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { WebSocket, WebSocketServer } from 'ws';
@@ -27,6 +28,8 @@ const TLS = { cert: readFileSync(pair.cert), key: readFileSync(pair.key) };
 /** Both ends of a connection. The client is paused at first. */
 interface Reader {
   readonly sink: Sink;
+  /** The server's end. */
+  readonly socket: Duplex;
   readonly client: WebSocket | http.IncomingMessage;
   receivedBytes: number;
   isClosed: boolean;
@@ -36,16 +39,16 @@ async function serve(t: TestContext, transport: 'ws' | 'sse', isTls: boolean) {
   const unread = new UnreadFrames(BOUND);
   const server = isTls ? https.createServer(TLS) : http.createServer();
   const sockets = new WebSocketServer({ noServer: true, autoPong: false });
-  const sinks: Sink[] = [];
+  const ends: Pick<Reader, 'sink' | 'socket'>[] = [];
   const closedSinks = new Set<Sink>();
-  const attach = (sink: Sink): void => {
+  const attach = (sink: Sink, socket: Duplex): void => {
     sink.attach({ drained: () => undefined, closed: () => closedSinks.add(sink) });
-    sinks.push(sink);
+    ends.push({ sink, socket });
   };
-  server.on('request', (_request, response) => attach(new SseSink(response, unread)));
+  server.on('request', ({ socket }, response) => attach(new SseSink(response, unread), socket));
   server.on('upgrade', (request, socket, head) => {
     sockets.handleUpgrade(request, socket, head, (ws) => {
-      attach(new SocketSink(ws, socket, { kind: 'client', unread }));
+      attach(new SocketSink(ws, socket, { kind: 'client', unread }), socket);
     });
   });
   t.after(() => server.close());
@@ -67,8 +70,8 @@ async function serve(t: TestContext, transport: 'ws' | 'sse', isTls: boolean) {
   async function open(): Promise<Reader> {
     const client = await connect();
     client.pause();
-    const sink = sinks.at(-1) ?? assert.fail('no sink');
-    const reader = { sink, client, receivedBytes: 0, isClosed: false };
+    const end = ends.at(-1) ?? assert.fail('no sink');
+    const reader = { ...end, client, receivedBytes: 0, isClosed: false };
     client.on(transport === 'ws' ? 'message' : 'data', (data: Buffer) => {
       reader.receivedBytes += data.length;
     });
@@ -138,6 +141,8 @@ for (const [transport, isTls] of [
     test('a reader of a frame larger than the bound outlasts later ones that stop', async (t) => {
       const { unread, open, openMany, frame } = await serve(t, transport, isTls);
       const [reading, stopped] = [await open(), await openMany(4)];
+      // The kernel would go on taking bytes for a while, which counts as progress.
+      for (const { socket } of stopped) socket.cork();
       reading.sink.write(frame(BOUND + MiB));
       for (const { sink } of stopped.slice(0, 3)) sink.write(frame(LARGE));
       reading.client.resume();
