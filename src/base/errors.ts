@@ -133,7 +133,7 @@ export function isErasure(error: unknown): boolean {
   return error.code === 'context_purged' || error.fields['reason'] === 'erased';
 }
 
-/** Ends the work for a caller who has gone. Nobody reads it. */
+/** For requests whose client has disconnected. */
 export function disconnected(): ApiError {
   return new ApiError('invalid_request', 'The client disconnected before its answer was ready.');
 }

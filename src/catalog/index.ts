@@ -5,7 +5,7 @@ export { Bill, renderSum } from './bill/bill.ts';
 export { DailySpend } from './bill/daily-spend.ts';
 export { FROM_NOW, isFollowed } from './changes/feed-cursor.ts';
 export type { Bookmark, Followed, Place } from './changes/feed-cursor.ts';
-export { Changes, type ChangesPage, renderChange } from './changes/changes.ts';
+export { type Answer, Changes, type ChangesPage, renderChange } from './changes/changes.ts';
 export { RecentChanges } from './changes/recent.ts';
 export { ReaderIndex } from './changes/reader-index.ts';
 export type { ChangesQuery, LiveGroup } from './changes/replica-changes.ts';

@@ -161,7 +161,9 @@ export class StreamServer {
     if (api === null) throw new Error('mount must be called before the first upgrade');
     this.upgrades.set(request, head);
     // Until `ws` has the socket, nothing else notices that its client has left.
-    socket.once('end', () => this.sinks.has(socket) || socket.destroy());
+    socket.once('end', () => {
+      if (!this.sinks.has(socket)) socket.destroy();
+    });
     openResponse(socket, (response) => api.routing(request, response));
   }
 

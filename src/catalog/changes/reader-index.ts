@@ -12,7 +12,7 @@ import { isWholeTenant } from '../../queries/index.ts';
 import type { Followed } from './feed-cursor.ts';
 import type { Facts } from './report.ts';
 
-/** A reader's entries for one of its filters. The first key is the most telling. */
+/** A reader's entries for one of its filters. Readers are counted under the first key. */
 interface Filing<Reader> {
   readonly table: Map<Key, Set<Reader>>;
   readonly keys: readonly Key[];
@@ -28,7 +28,7 @@ const UNNOTED = 'unnoted';
 export class ReaderIndex<Reader> {
   /** An id counts as a prefix. */
   readonly #byPrefix = new Map<Key, Set<Reader>>();
-  /** Of all prefixes so far. The length of an id bounds them. */
+  /** Lengths of the prefixes to look up. It never shrinks, but ids have a maximum length. */
   readonly #prefixLengths = new Set<number>();
   readonly #byTerm = new Map<Key, Set<Reader>>();
   readonly #filings = new Map<Reader, Filing<Reader>>();
@@ -39,8 +39,7 @@ export class ReaderIndex<Reader> {
   }
 
   add(reader: Reader, followed: Followed): void {
-    const crowdOf = ({ table, keys: [first = ''] }: Filing<Reader>) => table.get(first)?.size ?? 0;
-    const filing = this.#filingsOf(followed).reduce((a, b) => (crowdOf(b) < crowdOf(a) ? b : a));
+    const filing = this.#filingsOf(followed).reduce(leastUsed);
     const { table, keys } = filing;
     for (const key of keys) table.set(key, (table.get(key) ?? new Set()).add(reader));
     if (table === this.#byPrefix) for (const key of keys) this.#prefixLengths.add(`${key}`.length);
@@ -85,6 +84,15 @@ export class ReaderIndex<Reader> {
     const keys = patterns === undefined ? [prefix] : [...patterns.prefixes, ...patterns.ids];
     return [{ table: this.#byPrefix, keys }, ...byTerm];
   }
+}
+
+function leastUsed<Reader>(a: Filing<Reader>, b: Filing<Reader>): Filing<Reader> {
+  return readersUnder(b) < readersUnder(a) ? b : a;
+}
+
+function readersUnder<Reader>({ table, keys }: Filing<Reader>): number {
+  const [first = ''] = keys;
+  return table.get(first)?.size ?? 0;
 }
 
 function termKeysOf({ context, status, terms, departed }: Facts): Key[] {
