@@ -258,3 +258,19 @@ test('a stream that fails ends alone', () =>
     await until('the other stream', () => sound.copy.size === 1);
     assert.deepEqual([broken.isClosed, streams.failures], [true, [fault]]);
   }));
+
+test('a slow stream reads a page for the changes that the tail no longer keeps', (t) =>
+  withStreams(async (site, streams) => {
+    const slow = await streams.open(EVERYTHING, null);
+    const fast = await streams.open(EVERYTHING, null);
+    await afterBatches(streams, 1);
+    slow.stall();
+    site.run(idIn(0), said());
+    await until('the other stream', () => fast.copy.size === 1);
+    const now = performance.now.bind(performance);
+    t.mock.method(performance, 'now', () => now() + 10_000);
+    await afterBatches(streams, 2);
+    await slow.advance();
+    await until('the slow stream', () => slow.copy.size === 1, 5000);
+    assert.equal(streams.pages, 1);
+  }));
