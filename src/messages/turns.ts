@@ -1,0 +1,272 @@
+/**
+ * The definitions of a turn: what a question is, whose an answer is, when two messages are the
+ * same, and when a request is a retry. Erasure, export, drafts, the bill and the gateway use them.
+ *
+ * A message with an author is hers, and nobody else's. But a backend often stores the model's
+ * messages without a name. Such a message belongs to its askers: all who have asked since the last
+ * finished answer. Here is a room:
+ *
+ *   seq  message                     kind      author   belongs to
+ *    1   "Be brief."                 prompt             nobody
+ *    2   "When does it open?"        question  Bob      Bob
+ *    3   "At noon."                  answer             Bob, who has asked
+ *    4   "And it closes at ten."     answer             Bob: a further answer inherits the askers
+ *    5   "What can I eat there?"     question  Ada      Ada
+ *    6   a call of a tool            step               Ada: Bob's answer was finished
+ *    7   "Is there wine?"            question  Cy       Cy
+ *    8   the tool's result           step               Ada and Cy: her answer is not finished
+ *    9   "Salad, and yes."           answer             Ada and Cy
+ *   10   "Can I park?"               question  Bob      Bob
+ *   11   "I would walk."             answer    Cy       Cy alone. It still finishes Bob's answer
+ *   12   "We close on Monday."       post               perhaps Bob: its role is unknown
+ *
+ * Erasing Ada takes 5, 6, 8 and 9. Erasing Bob takes 2, 3, 4 and 10. It leaves 12 and names the room,
+ * as an erasure does with every message that only may be his.
+ *
+ * The askers are fixed when a message is written. If a moderator later removes or erases 5, then 6,
+ * 8 and 9 are still Ada's, and 6 does not become Bob's. An open draft or a running call has the askers
+ * that a message would have got at the time of its opening.
+ */
+import { ExactNumber, parseExact } from '../base/exact-json.ts';
+import { isObject, parseOr, valueEnd } from '../base/json.ts';
+import type { Speaker } from './roles.ts';
+
+/**
+ * The part that a message has in its turn. Erased rows store the index of their kind: append only.
+ *
+ *   question   a user's message without tool results
+ *   remark     a user's message with tool results and more, such as a line of text. It is a step,
+ *              and its author joins the askers
+ *   step       a tool's call or result. The answer goes on after it
+ *   answer     any other message of the model. It finishes the answer
+ *   prompt     a system message
+ *   post       a message of an unknown role, such as `announcement`. It may be the model's
+ */
+export const KINDS = ['question', 'remark', 'step', 'answer', 'prompt', 'post'] as const;
+export type Kind = (typeof KINDS)[number];
+
+export interface Traits {
+  /** Undefined for an unknown role. */
+  readonly speaker: Speaker | undefined;
+  /** It has calls whose results it lacks. A provider's own tools have both in one message. */
+  readonly hasOpenCalls: boolean;
+  readonly hasResults: boolean;
+  readonly hasOnlyResults: boolean;
+}
+
+export function kindOf({ speaker, hasOpenCalls, hasResults, hasOnlyResults }: Traits): Kind {
+  switch (speaker) {
+    case 'system':
+      return 'prompt';
+    case 'user':
+      if (hasOnlyResults) return 'step';
+      return hasResults ? 'remark' : 'question';
+    case 'assistant':
+      return hasOpenCalls || hasOnlyResults ? 'step' : 'answer';
+    case 'tool':
+      return 'step';
+    case undefined:
+      return hasOpenCalls || hasResults ? 'step' : 'post';
+  }
+}
+
+/** Whether the message makes its author an asker. A question without a name has the author ''. */
+export function asks(kind: Kind, author: string): boolean {
+  return kind === 'question' || (kind === 'remark' && author !== '');
+}
+
+/** Whether a message of this kind belongs to its askers if it has no author. */
+export function responds(kind: Kind): boolean {
+  return kind === 'answer' || kind === 'step' || kind === 'remark';
+}
+
+/** A place in a log, as of a version: that of a message, or the end at which a draft was opened. */
+export interface Place {
+  readonly seq: number;
+  readonly version: number;
+}
+
+export interface Entry extends Place {
+  readonly kind: Kind;
+  /** '': none. */
+  readonly author: string;
+}
+
+/** A log with its removed messages. A seq is never reused, so it names one message for good. */
+export interface Log {
+  /** Null if kind and author are unknown, as they are of a message that 0.4.0 has erased. */
+  at(seq: number): Entry | null;
+  isCurrentAt(seq: number, version: number): boolean;
+  /** The newest message before `seq` that was current at `version`; 0 if there is none. */
+  currentBefore(seq: number, version: number): number;
+}
+
+/** The askers at one place. */
+export interface Turn {
+  /** A nameless answer, step or remark at this place belongs to each of them. */
+  readonly askers: readonly string[];
+  /** It may also be an answer to these people. */
+  readonly doubtful: readonly string[];
+  /** It may also be an answer to anybody, because a message of the turn is unknown. */
+  readonly hasUnknown: boolean;
+  /** The answer is not finished, so the next person who asks joins the askers. */
+  readonly isOpen: boolean;
+}
+
+/** An earlier result of `turnAt`, which spares the next call the way back. */
+export interface KnownTurn {
+  readonly seq: number;
+  readonly turn: Turn;
+}
+
+const NO_TURN: Turn = { askers: [], doubtful: [], hasUnknown: false, isOpen: false };
+const UNKNOWN_TURN: Turn = { ...NO_TURN, hasUnknown: true, isOpen: true };
+/** The messages that `turnAt` reads. Any older ones of the turn count as unknown. */
+const READ_MAX = 4096;
+
+/** Reads back to the question that follows a finished answer, and then replays the turn. */
+export function turnAt(log: Log, place: Place, known?: KnownTurn): Turn {
+  const gaps: Gap[] = [];
+  let start = NO_TURN;
+  for (let at = place, left = READ_MAX; ;) {
+    const gap = gapBefore(log, at, left);
+    gaps.push(gap);
+    left -= gap.readCount;
+    const { previous } = gap;
+    if (previous === 'unknown') start = UNKNOWN_TURN;
+    if (previous === 'unknown' || previous === 'none') break;
+    if (previous.kind === 'answer' && gap.asked.length > 0) break;
+    if (previous.seq === known?.seq) {
+      start = known.turn;
+      break;
+    }
+    // The earlier message has the askers of its own time, whatever was removed since.
+    at = previous;
+  }
+  return gaps.reduceRight((turn, gap) => withQuestions(afterResponse(turn, gap), gap), start);
+}
+
+/** The questions between a place and the response before it. */
+interface Gap {
+  /** The answer, step, remark or nameless post at which the gap begins. */
+  previous: Entry | 'none' | 'unknown';
+  readonly asked: string[];
+  /** The authors of questions that were removed while they still waited for an answer. */
+  readonly withdrawn: string[];
+  hasUnknownRemoved: boolean;
+  readCount: number;
+}
+
+function gapBefore(log: Log, { seq: end, version }: Place, readMax: number): Gap {
+  const gap: Gap = {
+    previous: 'none',
+    asked: [],
+    withdrawn: [],
+    hasUnknownRemoved: false,
+    readCount: 0,
+  };
+  // Removed questions before a removed answer have had their answer.
+  let hasRemovedAnswer = false;
+  let seq = end;
+  while (true) {
+    seq = hasRemovedAnswer ? log.currentBefore(seq, version) : seq - 1;
+    if (seq === 0) return gap;
+    if (gap.readCount++ >= readMax) return { ...gap, previous: 'unknown' };
+    const entry = log.at(seq);
+    if (log.isCurrentAt(seq, version)) {
+      if (entry === null) return { ...gap, previous: 'unknown' };
+      if (entry.kind === 'question') gap.asked.push(entry.author);
+      else if (hasAskers(entry)) return { ...gap, previous: entry };
+    } else if (entry === null) {
+      gap.hasUnknownRemoved = true;
+    } else if (entry.kind === 'answer') {
+      hasRemovedAnswer = true;
+    } else if (asks(entry.kind, entry.author)) {
+      gap.withdrawn.push(entry.author);
+    }
+  }
+}
+
+function hasAskers({ kind, author }: Entry): boolean {
+  return responds(kind) || (kind === 'post' && author === '');
+}
+
+function afterResponse(turn: Turn, { previous }: Gap): Turn {
+  if (typeof previous === 'string' || previous.kind === 'post') return turn;
+  const { kind, author } = previous;
+  const askers = asks(kind, author) ? distinct(turn.askers, [author]) : turn.askers;
+  return { ...turn, askers, isOpen: kind !== 'answer' };
+}
+
+/**
+ * A backend may still answer a question that was removed while it waited. If another question
+ * waits, the answer is to that one, and only perhaps to the removed one. If none waits, it is to the
+ * removed one, and only perhaps a further answer to the earlier askers.
+ */
+function withQuestions(turn: Turn, { asked, withdrawn, hasUnknownRemoved }: Gap): Turn {
+  const { askers, doubtful } = turn;
+  if (turn.isOpen)
+    return { ...turn, askers: distinct(askers, asked), doubtful: distinct(doubtful, withdrawn) };
+  if (asked.length > 0)
+    return { ...NO_TURN, askers: distinct(asked), doubtful: distinct(withdrawn), isOpen: true };
+  if (withdrawn.length === 0 && !hasUnknownRemoved) return turn;
+  return {
+    askers: distinct(withdrawn),
+    doubtful: distinct(askers, doubtful),
+    hasUnknown: turn.hasUnknown || hasUnknownRemoved,
+    isOpen: false,
+  };
+}
+
+function distinct(...lists: (readonly string[])[]): string[] {
+  return [...new Set(lists.flat())];
+}
+
+/** A message as JSON texts. */
+export interface Spelt {
+  readonly role: string;
+  readonly parts: string;
+  /** '': it has none. */
+  readonly id: string;
+}
+
+/** Equal role and parts, however their JSON is spelt. Two messages with different ids differ. */
+export function isSameMessage(a: Spelt, b: Spelt): boolean {
+  if (!mayShareId(a.id, b.id)) return false;
+  return (a.role === b.role && a.parts === b.parts) || contentKey(a) === contentKey(b);
+}
+
+export function mayShareId(a: string, b: string): boolean {
+  return a === '' || b === '' || a === b || normalJson(a) === normalJson(b);
+}
+
+/** Equal for messages with the same role and parts. */
+export function contentKey({ role, parts }: Pick<Spelt, 'role' | 'parts'>): string {
+  return normalJson(role) + normalJson(parts);
+}
+
+/** Above the highest FASTPACA_MAX_DEPTH. A stack that overflows would differ between replicas. */
+const DEPTH_MAX = 600;
+
+function normalJson(text: string): string {
+  const value = valueEnd(text, 0, DEPTH_MAX) < 0 ? undefined : parseOr(text, undefined, parseExact);
+  return value === undefined ? text : valueKey(value);
+}
+
+/** One spelling for each JSON value: sorted keys, and no spaces. Numbers keep their digits. */
+export function valueKey(value: unknown): string {
+  if (value instanceof ExactNumber) return value.literal;
+  if (Array.isArray(value)) return `[${value.map(valueKey).join()}]`;
+  if (!isObject(value)) return JSON.stringify(value);
+  const names = Object.keys(value).filter((name) => value[name] !== undefined);
+  const members = names.toSorted().map((name) => `${valueKey(name)}:${valueKey(value[name])}`);
+  return `{${members.join()}}`;
+}
+
+/**
+ * Whether a request of `caller` can be the retry of a stored message with the same words. Two
+ * people may both say "Me too!". If either has no name, it may be the same person.
+ */
+export function mayRetry(caller: string, author = ''): boolean {
+  return caller === '' || author === '' || caller === author;
+}
