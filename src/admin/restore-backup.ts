@@ -14,7 +14,7 @@ import { readPricesFile } from '../config/prices-file.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
-import { archivedRanges, encodeHeader, isCold, LIFE_FORMAT, trimmedRanges, withLoss, withUsedVersions, type ContextHeader } from '../contexts/index.ts';
+import { archivedRanges, encodeHeader, isCold, hasRule, trimmedRanges, withLoss, withUsedVersions, type ContextHeader } from '../contexts/index.ts';
 import { Prices } from '../prices/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
@@ -151,7 +151,7 @@ async function markLosses(storage: Storage, group: GroupId, { lost, manifest }: 
     const lacks = lost.get(context);
     let header = saved;
     if (lacks === 'image' || lacks === 'messages') header = withLoss(header, { isImage: lacks === 'image', seqs: trimmedRanges(header) });
-    if (manifest.formats.command >= LIFE_FORMAT) header = withUsedVersions(header, (header.skipTo ?? header.version) + lostVersions);
+    if (hasRule(manifest.formats.command, 'separateLives')) header = withUsedVersions(header, (header.skipTo ?? header.version) + lostVersions);
     if (header !== saved) storage.put(group, { table: 'header', context, key: '', value: encodeHeader(header) });
   }
   await flushRows(storage);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readDraft, type Command, type NewMessage } from '../../src/contexts/index.ts';
-import { POSITION_FORMAT } from '../../src/contexts/records/context-record.ts';
+import { POSITION_FORMAT } from '../../src/contexts/records/format-rules.ts';
 import { append, assistant, call, codeOf, compact, created } from '../support/contexts-fixture.ts';
 import { finishDraft, message, system, text, tool } from '../support/contexts-fixture.ts';
 import { open } from './models/drafts.ts';

@@ -150,7 +150,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'new-rules-in-old-format': {
     source: 'src/contexts/commands/apply.ts',
-    from: 'format >= FLOOR_FORMAT &&',
+    from: "hasRule(format, 'windowFloor') &&",
     to: '',
     file: 'test/contexts/refill.test.ts',
     test: 'brings back the task after a rewind to a window from before the upgrade',

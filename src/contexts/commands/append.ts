@@ -9,7 +9,8 @@ import { isObject, mergePatch, parseOr, valueEnd } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { cutWindow, isFull, needsTexts, removeLateResults, SHRUNK_BYTES_STEP } from '../window/cut-window.ts';
 import type { CutInput, CutWindow } from '../window/cut-window.ts';
-import { incarnationOf, LIFE_FORMAT, type ContextHeader } from '../records/context-record.ts';
+import { incarnationOf, type ContextHeader } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
@@ -269,7 +270,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
   const next = { ...(followsSummary ? withoutNext(header) : header), version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
   // Listings take 0 for no time.
-  if (messages.length > 0 && target.format >= LIFE_FORMAT) next.lastMessageAt = Math.max(1, Math.min(messages.at(-1)?.givenMs ?? stampMs, stampMs));
+  if (messages.length > 0 && hasRule(target.format, 'lastMessageTime')) next.lastMessageAt = Math.max(1, Math.min(messages.at(-1)?.givenMs ?? stampMs, stampMs));
   if (header.rules !== undefined && (refilled !== null || (cut !== null && isByPolicy(cut.kind)))) {
     const done = refilled !== null ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: isDue || header.rules.isRefillDue };
     next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };

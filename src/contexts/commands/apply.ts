@@ -17,7 +17,8 @@ import { isCold } from '../records/archive/cold.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { CALL_FORMAT, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, ROOM_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
+import { incarnationOf, isVisible, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, hasRule } from '../records/format-rules.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
@@ -89,7 +90,7 @@ function applyToRows(stored: Rows, stampMs: number, command: RowsCommand, format
   const begin = (): Transaction => new Transaction(stored, { context: command.context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) });
   if (command.type === 'erase_author') return eraseAuthor(begin(), command);
   const outcome = applyWithEffects(stored, stampMs, command, format);
-  return format >= ROOM_FORMAT && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome) : outcome;
+  return hasRule(format, 'withdrawnQuestions') && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome) : outcome;
 }
 
 function applyWithEffects(stored: Rows, stampMs: number, command: Exclude<RowsCommand, { type: 'erase_author' }>, format: number): Outcome {
@@ -118,13 +119,13 @@ function applyStep(stored: Rows, stampMs: number, command: StepCommand, { format
   const before = stored.header(context);
   if (command.incarnation !== undefined && command.incarnation !== (before === undefined ? 0 : incarnationOf(before))) return refuse('context_purged');
   // An ack is for many contexts, and changes none of their windows.
-  const isUpgrade = format >= FLOOR_FORMAT && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined && !isCold(before);
+  const isUpgrade = hasRule(format, 'windowFloor') && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined && !isCold(before);
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const decided = decideInLife(rows, Math.max(validStamp(stampMs), header === undefined ? 0 : writtenAt(header)), command, { header, format, commandFormat });
-  const outcome = withSummaryState({ rows, context }, format >= LIFE_FORMAT ? keepingPlace(decided, before) : decided);
+  const outcome = withSummaryState({ rows, context }, hasRule(format, 'lastMessageTime') ? keepingPlace(decided, before) : decided);
   const writes = [...outcome.writes];
-  if (outcome.header !== null && (outcome.header.mayHaveAttachments || format >= LIFE_FORMAT)) {
+  if (outcome.header !== null && (outcome.header.mayHaveAttachments || hasRule(format, 'writeBeforeFiles'))) {
     const references = referenceWrites(rows, command, writes);
     if (references === null) return answer({ ok: false, code: 'attachment_missing', incarnation: incarnationOf(outcome.header), erasedVersion: header?.erasedVersion ?? 0 });
     writes.push(...references);
@@ -212,14 +213,14 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (header.status === 'copying') return refuse(command.type === 'put' || command.type === 'append' ? 'context_exists' : 'context_not_found');
   const config = rows.config(context);
   if (isPurged || config === undefined) return refuse('context_purged');
-  const target: Target = { rows, context, header, config, stampMs, format, keepsAuthors: commandFormat >= ROOM_FORMAT };
+  const target: Target = { rows, context, header, config, stampMs, format, keepsAuthors: hasRule(commandFormat, 'editsKeepAuthors') };
   // A repeated append to a tombstoned context still gets its first answer, and a second tombstone is none.
   if (command.type === 'append') return append(target, command);
   if (command.type === 'draft_finish') return finishDraft(target, command);
   if (command.type === 'draft_end') return endDraft(target, command);
   if (command.type === 'tombstone') return tombstone(target);
   if (command.type === 'undelete') return undelete(target);
-  if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, commandFormat >= ROOM_FORMAT ? { ...command, ...callerIn(target, command.origin) } : command);
+  if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, hasRule(commandFormat, 'callers') ? { ...command, ...callerIn(target, command.origin) } : command);
   const refusal = refusalOfTombstoned(target, command);
   if (refusal !== null) return refusal;
   switch (command.type) {

@@ -15,13 +15,8 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
 import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
 import { removalOf, rewindOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
-import {
-  FACTS_FORMAT,
-  isVisible,
-  POSITION_FORMAT,
-  ROOM_FORMAT,
-  type ContextHeader,
-} from '../records/context-record.ts';
+import { isVisible, type ContextHeader } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { copiesWrite } from '../records/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
@@ -53,13 +48,13 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
     tx.run({ type: 'put', context, ...put });
   }
   if (command.hasOwnId === true) tx.run({ type: 'own_id', context });
-  if (turn !== null && format >= FACTS_FORMAT) keepTasks(tx, format);
+  if (turn !== null && hasRule(format, 'keptTasks')) keepTasks(tx, format);
   const refusal =
     absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
   if (refusal !== null) return answer(refusal);
   const target = tx.target();
   const { version } = target.header;
-  const caller = format >= ROOM_FORMAT && callerIn(target, command.origin);
+  const caller = hasRule(format, 'callers') && callerIn(target, command.origin);
   const report = { ...command.report, ...caller, version };
   const draft = { ...newDraft(command, { ...target, format }), call: report };
   tx.add({ writes: [draftWrite(context, call, draft)] });
@@ -70,7 +65,7 @@ function keepTasks(tx: Transaction, format: number): void {
   const { header } = tx;
   if (!isVisible(header)) return;
   const next = header.version + 1;
-  const lacksOrder = format >= POSITION_FORMAT && header.taskOrderSince === undefined;
+  const lacksOrder = hasRule(format, 'taskOrder') && header.taskOrderSince === undefined;
   if (header.tasksSince !== undefined && !lacksOrder) return;
   const since = {
     tasksSince: header.tasksSince ?? next,

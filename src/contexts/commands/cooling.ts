@@ -15,7 +15,8 @@ import {
   type ColdHeader,
 } from '../records/archive/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
-import { POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
+import { type ContextHeader } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';
 import { packedCallsWrites } from '../records/calls/packed-calls.ts';
 import { headerWrite, type Rows, type Write } from '../records/tables.ts';
@@ -54,7 +55,7 @@ export function refusalOfCold(
 ): Outcome | null {
   if (!isCold(header) || WITHOUT_IMAGE.has(type)) return null;
   if (header.lost?.isImage === true) return refuse('context_lost');
-  if (format >= POSITION_FORMAT && needsOnlyHeader(header, type)) return null;
+  if (hasRule(format, 'coldDelete') && needsOnlyHeader(header, type)) return null;
   const { image, digest, pagesBack } = header.cold;
   return answer({ ok: false, code: 'image_needed', image, digest, pagesBack });
 }

@@ -6,7 +6,7 @@
 import { append } from './append.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { LIFE_FORMAT, ROOM_FORMAT } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { draftDueAt, encodeChunks, encodeDraft, encodeDrafts, findDraftRow, isDraftId, listDrafts, readDraft, readDraftChunks } from '../records/draft-rows.ts';
 import type { Draft, Drafts } from '../records/draft-rows.ts';
 import { findAnswer } from '../records/idempotency.ts';
@@ -39,7 +39,7 @@ export function openDraft(target: Target, command: CommandOf<'draft_open'>): Out
   if (drafts.open.length >= openMax) return answer({ ok: false, code: 'too_many_drafts', open: drafts.open.length });
   const [oldestId = '', ...newer] = drafts.ended;
   const oldest = drafts.ended.length < ENDED_MAX ? null : readDraft(rows, context, oldestId);
-  if (oldest !== null && (format < LIFE_FORMAT || oldest.rowCount > DRAFT_STEP_ROWS_MAX)) return answer({ ok: false, code: 'too_many_drafts', open: 0 });
+  if (oldest !== null && (!hasRule(format, 'draftEviction') || oldest.rowCount > DRAFT_STEP_ROWS_MAX)) return answer({ ok: false, code: 'too_many_drafts', open: 0 });
   const evicted = oldest === null ? [] : deleteRows(target, oldestId, oldest).writes.slice(0, -1);
   const draft = newDraft(command, target);
   const writes = [...evicted, draftWrite(context, id, draft), draftsWrite(context, { open: [...drafts.open, id], ended: oldest === null ? drafts.ended : newer })];
@@ -47,7 +47,7 @@ export function openDraft(target: Target, command: CommandOf<'draft_open'>): Out
 }
 
 export function newDraft({ bytesMax, ttlSeconds, metadataText }: Pick<Draft, 'bytesMax' | 'ttlSeconds' | 'metadataText'>, { header, stampMs, format }: Target): Draft {
-  const question = format >= ROOM_FORMAT && { asked: { version: header.version, lastSeq: header.lastSeq } };
+  const question = hasRule(format, 'withdrawnQuestions') && { asked: { version: header.version, lastSeq: header.lastSeq } };
   return { state: 'open', offset: 0, rowCount: 0, bytes: 0, bytesMax, ttlSeconds, metadataText, updatedAt: stampMs, isStopped: false, seq: 0, version: 0, ...question };
 }
 

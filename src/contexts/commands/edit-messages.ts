@@ -6,7 +6,8 @@ import { equalBytes } from '../../base/codec.ts';
 import { withoutBranches } from '../records/branches.ts';
 import { erasuresOf } from '../records/erasures.ts';
 import { personOf, UNOWNED } from '../records/people/ownership.ts';
-import { CALL_FORMAT, LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
+import { REFILL_DUE, withRules } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { isOfModel, stepStarts } from '../window/floor.ts';
 import { isQuestion } from '../window/what-is-a-question.ts';
@@ -75,7 +76,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   if (found === null || count > EDITS_MAX) return null;
   const { row, value } = found;
   const before = messageOf(row);
-  const isMetadata = target.format >= LIFE_FORMAT && hasSameContent(before, given);
+  const isMetadata = hasRule(target.format, 'metadataEdits') && hasSameContent(before, given);
   const idText = given.idText.length === 0 ? before.idText : given.idText;
   const editor = target.keepsAuthors === true ? undefined : given.author;
   const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText };
@@ -86,7 +87,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const links = isMetadata ? rowLinks(row) : calls.replace(row, message.parts, seq, (call) => inWindow(header.window, call) === isIn);
   const edit = { version, stampMs: isMetadata ? (row.edit?.stampMs ?? 0) : stampMs, count };
   const stored = { version: row.version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: row.windowTokens, windowCount: row.windowCount, edit };
-  const shared = target.format >= CALL_FORMAT ? sharingRow(rows, context, seq, row) : null;
+  const shared = hasRule(target.format, 'sharedFormerParts') ? sharingRow(rows, context, seq, row) : null;
   const writes: Write[] = [
     { table: 'former', context, key: formerKey(seq, count - 1), value: shared ?? value },
     { table: 'message', context, key: seq, value: encodeMessageRow(message, stored) },
@@ -271,7 +272,7 @@ function editedWindow({ rows, context, header, format }: Target, after: Pick<Row
   const reduced = (window.reduced ?? []).flatMap((one) => {
     if (one.seq !== seq) return [one];
     // Unchanged steps that have left stay out. Otherwise each new step of an answer would cause a cut.
-    const row = isRemoved || format < LIFE_FORMAT ? null : new RowSource(after, context).message(seq);
+    const row = isRemoved || !hasRule(format, 'editsOfShortenedMessages') ? null : new RowSource(after, context).message(seq);
     const start = row === null ? undefined : stepStarts(row)[one.stepsLeft - 1];
     return start !== undefined && (same === -1 || start < same) ? [{ ...one, resultTokensMax: 0 }] : [];
   });
@@ -294,7 +295,7 @@ function rewoundWindow({ rows, context, header, format }: Target, after: Pick<Ro
   const then = withSummary(view.window, undefined);
   // An erasure may have deleted the summary meanwhile. Then only reading the rest tells its sums.
   const made = then.replacementVersion;
-  const isErasing = format >= CALL_FORMAT && header.erasing && erasuresOf(rows, context).some(({ sinceVersion, version }) => made >= sinceVersion && made < version);
+  const isErasing = hasRule(format, 'erasedCompactions') && header.erasing && erasuresOf(rows, context).some(({ sinceVersion, version }) => made >= sinceVersion && made < version);
   const hasSummary = made === 0 || (!isErasing && after.get('replacement', context, replacementKey(made, 0)) !== undefined);
   if (!hasSummary && countOf(liveRanges(then, lastSeq)) > 2 * SPAN_MAX) return remaining();
   const end = header.lastSeq + 1;
@@ -317,7 +318,7 @@ function rewoundWindow({ rows, context, header, format }: Target, after: Pick<Ro
   next = without(next, torn);
   // Within an append, sums do not tell yet what skip_parts takes out. Such a window is short.
   // Nor does an erased message tell what it counted while it was shortened.
-  const isShortened = format >= LIFE_FORMAT && edited.size > 0 && (then.reduced ?? then.shrink) !== undefined;
+  const isShortened = hasRule(format, 'editsOfShortenedMessages') && edited.size > 0 && (then.reduced ?? then.shrink) !== undefined;
   const isShort = (next.stripped.length > 0 || isShortened) && countOf(liveRanges(next, header.lastSeq)) <= 2 * SPAN_MAX;
   if (isShort || !hasSummary) return { window: { ...next, ...sumsOf(readWindow(source, next, header.lastSeq), next, header.leadingSeq) }, orphans: [] };
   const window = edited.size === 0 ? next : recounted({ context, window: then, next, places: [...edited, ...torn], header, leadingSeq: header.leadingSeq, rows, after, then: { version: since - 1, lastSeq } });

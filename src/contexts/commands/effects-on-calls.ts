@@ -11,7 +11,7 @@ import { seqsOf, type SeqRanges } from '../../base/seq-ranges.ts';
 import { unmarkWrites } from '../records/answer-marks.ts';
 import { hasLeft } from '../records/archive/cold.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
-import { CALL_FORMAT, POSITION_FORMAT } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { copiesOf } from '../records/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
 import { appLedgerOf, ledgerWrites } from '../records/calls/ledger.ts';
@@ -56,13 +56,13 @@ export function withEffects(tx: Transaction, { command, outcome, format }: Appli
     const reply = eraseCopies(tx, { withSummaries: command.type === 'append' });
     if (reply !== null) return answer(reply);
   }
-  if (format >= CALL_FORMAT && tx.header?.wasUnfinished !== true) {
+  if (hasRule(format, 'ledger') && tx.header?.wasUnfinished !== true) {
     moveToLedger(tx, deletedCosts(tx, outcome), format);
   }
   if (isErasure(outcome)) {
     endOpenCalls(tx, format);
     // A mark digests no message after its answer. Earlier formats delete all marks nevertheless.
-    const fromSeq = isOfMessages && format >= POSITION_FORMAT ? firstErasedSeq(tx) : 0;
+    const fromSeq = isOfMessages && hasRule(format, 'sparedMarks') ? firstErasedSeq(tx) : 0;
     tx.add({ writes: unmarkWrites(tx.rows, tx.context, fromSeq) });
   }
   // Replicas of earlier releases must get the same writes in the same order, because they compare a hash of them.

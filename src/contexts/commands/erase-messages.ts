@@ -9,7 +9,8 @@ import { withoutBranches } from '../records/branches.ts';
 import { needsCompaction } from '../records/budget.ts';
 import { decodeErasures, encodeErasures, erasedSeqs, erasedWrite, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
+import { type ContextHeader } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
 import { afterStep, rewind } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';
@@ -164,7 +165,7 @@ function attachmentRow(row: Uint8Array, { header, value: erased, isRemoved }: Ro
 export function eraseDone(rows: Rows, header: ContextHeader, { context, version }: CommandOf<'erase_done'>, format: number): Outcome {
   const left = erasuresOf(rows, context).filter((erasure) => erasure.version > version);
   const write: Write = left.length === 0 ? listing('purging', context, false) : { table: 'purging', context, key: '', value: encodeErasures(left) };
-  const writes = format >= POSITION_FORMAT ? [write, erasedWrite(context, erasedSeqs(rows, context))] : [write];
+  const writes = hasRule(format, 'listedErasures') ? [write, erasedWrite(context, erasedSeqs(rows, context))] : [write];
   return { ...answer({ ok: true, type: 'erase_done' }), writes, header: { ...header, erasing: left.length > 0 } };
 }
 

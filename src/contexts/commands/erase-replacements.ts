@@ -3,7 +3,7 @@
  * retells a message, so all go that were made after it, and the summary that may have taken one in.
  * Needs CALL_FORMAT.
  */
-import { CALL_FORMAT } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { copiesOf } from '../records/copies.ts';
 import { RoleKind } from '../records/message.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
@@ -28,7 +28,7 @@ export function eraseReplacements(target: Target, from?: number): Step {
   const unchanged = { header, writes: [], events: [] };
   const erasures = erasuresOf(rows, context);
   const erased = erasures.at(-1);
-  if (target.format < CALL_FORMAT || erased === undefined) return unchanged;
+  if (!hasRule(target.format, 'erasedCompactions') || erased === undefined) return unchanged;
   const [original = erased.fromSeq] = copiesOf(rows, context, [erased.fromSeq, erased.endSeq]);
   const since = from ?? firstVersionWith(target, Math.min(original, erased.fromSeq));
   if (!hasReplacementSince(target, since)) return unchanged;

@@ -3,7 +3,8 @@
  * context's last change. `updatedAt` cannot serve, since it is stamped before the commit.
  */
 import type { Command } from '../records/commands.ts';
-import { isVisible, POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
+import { isVisible, type ContextHeader } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import type { Outcome } from '../records/outcome.ts';
 import { headerWrite, type Rows } from '../records/tables.ts';
 import { isCoolingCommand } from './cooling.ts';
@@ -29,7 +30,7 @@ export function withChangeIndex(stored: Rows, entry: AppliedEntry): Outcome {
   if (outcome.header === null) return outcome;
   const last = stored.header(context)?.changeIndex;
   // Replicas of 0.2.0 cannot decode the field.
-  if (last === undefined && format < POSITION_FORMAT) return outcome;
+  if (last === undefined && !hasRule(format, 'changeIndex')) return outcome;
   const changeIndex = isChange(stored, command, outcome) ? index : last;
   if (changeIndex === undefined || changeIndex === outcome.header.changeIndex) return outcome;
   const header: ContextHeader = { ...outcome.header, changeIndex };

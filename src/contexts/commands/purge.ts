@@ -7,7 +7,8 @@
 import { textOf } from '../../base/codec.ts';
 import { asObject, parseOr } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, POSITION_FORMAT, ROOM_FORMAT } from '../records/context-record.ts';
+import { decodeConfig, newHeader } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedWrite } from '../records/erasures.ts';
 import { appLedgerOf } from '../records/calls/ledger.ts';
@@ -70,21 +71,21 @@ function rootIn(config: ContextConfig | null): { root: string } | null {
 }
 
 export function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
-  const labels = format >= LIFE_FORMAT ? indexedConfig(rows, context) : (rows.config(context) ?? null);
+  const labels = hasRule(format, 'unindexUnfinished') ? indexedConfig(rows, context) : (rows.config(context) ?? null);
   const version = Math.max(before.version, before.skipTo ?? 0) + 1;
   // A late repetition of the restore must not bring the context back.
-  const restored = format >= LIFE_FORMAT && before.restored !== undefined && { restored: before.restored };
-  const unfinished = format >= CALL_FORMAT && before.restoring !== undefined && { wasUnfinished: true };
+  const restored = hasRule(format, 'separateLives') && before.restored !== undefined && { restored: before.restored };
+  const unfinished = hasRule(format, 'ledger') && before.restoring !== undefined && { wasUnfinished: true };
   // Keys below `from` count too: the steps of an earlier `clear` may still be to come.
   const appLedger = (before.costKeys?.end ?? 0) > PURGE_STEP_ROWS_MAX ? appLedgerOf(rows, context, format) : undefined;
   const ownId = before.hasOwnId === true && { hasOwnId: true };
   // For `updatedBeforePurge`.
-  const age = format >= FACTS_FORMAT && { lastMessageAt: before.updatedAt };
+  const age = hasRule(format, 'stagedRetention') && { lastMessageAt: before.updatedAt };
   // Somebody waits for an erasure of messages, or for the id of an unfinished copy.
   const isAwaited = reply.type === 'purge' || before.erasing || before.status === 'copying';
-  const stage = isAwaited || format < FACTS_FORMAT ? 'purging' : 'expired';
-  const family = format >= POSITION_FORMAT && rootIn(labels);
-  const departures = format >= ROOM_FORMAT && { notesDepartures: true };
+  const stage = isAwaited || !hasRule(format, 'stagedRetention') ? 'purging' : 'expired';
+  const family = hasRule(format, 'purgedFamily') && rootIn(labels);
+  const departures = hasRule(format, 'departures') && { notesDepartures: true };
   return {
     reply: reply.type === 'purge' ? { ...reply, ...family } : reply,
     events: [{ type: 'purged', context, version }],
@@ -92,7 +93,7 @@ export function erase(rows: Rows, context: string, before: ContextHeader, { stam
       { table: 'config', context, key: '', value: null },
       listing('unarchived', context, false),
       listing('expiring', context, false),
-      format >= FLOOR_FORMAT ? { table: stage, context, key: '', value: termFingerprints(context, labels) } : listing('purging', context, true),
+      hasRule(format, 'purgeFingerprints') ? { table: stage, context, key: '', value: termFingerprints(context, labels) } : listing('purging', context, true),
       ...indexWrites(rows, context, labels, null),
       ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
     ],

@@ -3,7 +3,8 @@ import { needsCompaction } from '../records/budget.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { DEFAULT_CONFIG } from '../records/default-settings.ts';
-import { encodeConfig, FACTS_FORMAT, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
+import { encodeConfig, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -18,7 +19,7 @@ export function create(rows: Rows, stampMs: number, { context, settings, ifConfi
   if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
   const config = configAfter(DEFAULT_CONFIG, settings, format);
   if (!validConfig(config)) return refuse('invalid_command');
-  const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: NEW_RULES }) };
+  const header = { ...newHeader(stampMs), ...(hasRule(format, 'windowFloor') ? { rules: NEW_RULES } : {}) };
   const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config)];
   return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
 }
@@ -26,7 +27,7 @@ export function create(rows: Rows, stampMs: number, { context, settings, ifConfi
 export function changeSettings(target: Target, { settings, ifConfigRevision, mustExist }: CommandOf<'put'>, commandFormat: number): Outcome {
   const { rows, context, header: before, config, stampMs, format } = target;
   const { configRevision, window } = before;
-  const expectsNone = format >= FLOOR_FORMAT && ifConfigRevision === 0 && !mustExist;
+  const expectsNone = hasRule(format, 'putIfAbsent') && ifConfigRevision === 0 && !mustExist;
   if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
   const next = configAfter(config, settings, format);
   if (!validConfig(next)) return refuse('invalid_command');
@@ -44,7 +45,7 @@ export function changeSettings(target: Target, { settings, ifConfigRevision, mus
 /** The gateway replaces the default budget, unless somebody has chosen it. */
 function configAfter(config: ContextConfig, settings: Partial<ContextConfig>, format: number): ContextConfig {
   const { tokenBudget } = DEFAULT_CONFIG;
-  const isChosen = format >= FACTS_FORMAT && settings.tokenBudget === tokenBudget;
+  const isChosen = hasRule(format, 'chosenDefaultBudget') && settings.tokenBudget === tokenBudget;
   return { ...withSettings(config, settings), ...(isChosen && { givenBudget: tokenBudget }) };
 }
 

@@ -11,17 +11,13 @@ import {
   decodeConfig,
   decodeHeader,
   encodeConfig,
-  FACTS_FORMAT,
-  FLOOR_FORMAT,
   isVisible,
   lastMessageAt,
-  LIFE_FORMAT,
   newHeader,
-  POSITION_FORMAT,
-  ROOM_FORMAT,
   STAMP_MAX,
   validConfig,
 } from '../records/context-record.ts';
+import { FLOOR_FORMAT, hasRule } from '../records/format-rules.ts';
 import { DEFAULT_CONFIG } from '../records/default-settings.ts';
 import type { ContextConfig, ContextHeader, Restoring } from '../records/context-record.ts';
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
@@ -100,9 +96,9 @@ export function restore(
   if (restoring === null || !knowsTables(format, step)) return refuse('invalid_command');
   const writes = step.rows.map((row): Write => ({ ...row, context }));
   if (before?.hasOwnId === true) writes.push(...unlist(rows, 'reserved', context));
-  const version = format >= LIFE_FORMAT ? (before?.version ?? 0) : 0;
+  const version = hasRule(format, 'separateLives') ? (before?.version ?? 0) : 0;
   if (step.last !== null) return finish(rows, proposal, step, { restoring, writes, version });
-  if (format >= LIFE_FORMAT && !isContinued) {
+  if (hasRule(format, 'separateLives') && !isContinued) {
     // Indexed from the first row on, so that the erasure of its user or tenant finds it.
     const config = step.config === undefined ? DEFAULT_CONFIG : decodeConfig(step.config);
     if (config === null || !isKnownIn(format, config)) return refuse('invalid_command');
@@ -117,7 +113,7 @@ export function restore(
 }
 
 function knowsTables(format: number, { rows }: Step): boolean {
-  return format >= ROOM_FORMAT || rows.every(({ table }) => table !== 'author');
+  return hasRule(format, 'authorTraces') || rows.every(({ table }) => table !== 'author');
 }
 
 /** The feed reports it as purged until it is complete. */
@@ -197,7 +193,7 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   const header: ContextHeader = {
     ...unarchivedHeader(withUsedVersions(marked, received.version)),
     updatedAt: isDueSoon ? Math.max(stampMs, saved.updatedAt) : saved.updatedAt,
-    ...(isDueSoon && format >= LIFE_FORMAT && { lastMessageAt: lastMessageAt(saved) }),
+    ...(isDueSoon && hasRule(format, 'lastMessageTime') && { lastMessageAt: lastMessageAt(saved) }),
     claim: null,
     restored: { incarnation: stampMs + 1, run },
   };
@@ -219,20 +215,20 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
 /** Replicas of earlier releases refuse an ownership that they cannot decode. */
 function isKnownIn(format: number, { ownership }: ContextConfig): boolean {
   if (ownership === undefined) return true;
-  return format >= (predatesRooms(ownership) ? POSITION_FORMAT : ROOM_FORMAT);
+  return hasRule(format, predatesRooms(ownership) ? 'ownership' : 'roomOwners');
 }
 
 function validHeader(header: ContextHeader, format: number): boolean {
   // Replicas of earlier releases cannot decode such a header, and refuse it.
   if (
     (header.hasOwnId ?? header.copiedSeq ?? header.warmedAt ?? header.tasksSince) !== undefined &&
-    format < FACTS_FORMAT
+    !hasRule(format, 'restoredBranches')
   )
     return false;
   if (header.lost !== undefined) return false;
   if (
     (header.salvagedVersion ?? header.changeIndex ?? header.taskOrderSince) !== undefined &&
-    format < POSITION_FORMAT
+    !hasRule(format, 'restoredTaskOrder')
   )
     return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;

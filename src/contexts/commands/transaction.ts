@@ -3,12 +3,8 @@
  * stored unless `outcome` is returned, so a refusal is all that a failed step leaves.
  */
 import type { Command } from '../records/commands.ts';
-import {
-  CALL_FORMAT,
-  isVisible,
-  writtenAt,
-  type ContextHeader,
-} from '../records/context-record.ts';
+import { isVisible, writtenAt, type ContextHeader } from '../records/context-record.ts';
+import { CALL_FORMAT } from '../records/format-rules.ts';
 import type { ContextEvent, Outcome, Reply, Target } from '../records/outcome.ts';
 import { headerWrite, type RowKey, type Rows, type Table, type Write } from '../records/tables.ts';
 import type { ArchiveCommand } from './archiving.ts';

@@ -12,7 +12,8 @@ import { USAGE } from './budget.ts';
 import { CLAIM_COMMAND } from './claims.ts';
 import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, withOptional, Writer } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
-import { CONFIG, FORKED_FROM, LIFE_FORMAT, LOST_PART, RULES, SETTINGS } from './context-record.ts';
+import { CONFIG, FORKED_FROM, LOST_PART, RULES, SETTINGS } from './context-record.ts';
+import { hasRule } from './format-rules.ts';
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
 import { LOG_POINT, SUMMARISE_COMMAND } from './summary.ts';
@@ -370,7 +371,7 @@ export function encodeCommand(command: Command, format: number): Uint8Array {
     ORIGIN.write(writer, command.origin);
   }
   CODECS[index]?.write(writer, command);
-  if (format >= LIFE_FORMAT && command.incarnation !== undefined) writer.uint(command.incarnation);
+  if (hasRule(format, 'separateLives') && command.incarnation !== undefined) writer.uint(command.incarnation);
   return writer.done();
 }
 
@@ -386,7 +387,7 @@ export function decodeCommand(bytes: Uint8Array): Command | null {
   command.type = TYPES[index];
   command.context = context;
   if (origin !== undefined) command.origin = origin;
-  if (formatOf(bytes) >= LIFE_FORMAT && !reader.atEnd) command.incarnation = reader.uint();
+  if (hasRule(formatOf(bytes), 'separateLives') && !reader.atEnd) command.incarnation = reader.uint();
   return reader.ok && reader.atEnd ? (command as Command) : null;
 }
 

@@ -12,20 +12,6 @@ import type { ValueOf } from '../../base/codec.ts';
 import { SUMMARY_STATE } from './summary.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
-// Each command format has one name. Its comment says what it brings.
-/** The floor (floor.ts), refills (refill.ts), `undelete`, `restore`, and the fingerprints that a purge leaves. */
-export const FLOOR_FORMAT = 5;
-/** The lives of an id are kept apart, and a write is judged before its files are stored. */
-export const LIFE_FORMAT = 6;
-/** Calls of a model (calls.ts) and the ledger (ledger.ts). */
-export const CALL_FORMAT = 7;
-/** The archive's facts, cold contexts, branches, the links and ledgers of applications, and the stages of retention.ts. */
-export const FACTS_FORMAT = 8;
-/** Positions in the archive (archive-journal.ts), lost and salvaged contexts, authors and owners (people/), the index of the last change, and the delete of a cold context without its image. */
-export const POSITION_FORMAT = 9;
-/** The owners of shared contexts (commands/people/owner.ts), leftovers and departures, and no refill after a change of settings that leaves no room (window/refill.ts). */
-export const ROOM_FORMAT = 10;
-
 const FIELDS = {
   tokenBudget: UINT,
   triggerRatio: DOUBLE,

@@ -29,6 +29,7 @@ export * from './context-record.ts';
 export * from './copied-messages.ts';
 export * from './default-settings.ts';
 export * from './draft-rows.ts';
+export * from './format-rules.ts';
 export * from './message.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';
 export { MessageIds, seqOfId } from './message-ids.ts';

@@ -6,7 +6,8 @@ import { answeredCall } from '../../messages/call-pairs.ts';
 import { NO_ID } from '../../messages/tool-parts.ts';
 import { ASCENDING, list, record, row } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
-import { LIFE_FORMAT, type ContextHeader } from './context-record.ts';
+import { type ContextHeader } from './context-record.ts';
+import { hasRule } from './format-rules.ts';
 import { decodeMessageRow, PartRole, readPlace, RoleKind, rowLinks, rowParts, writePlace } from './message.ts';
 import type { Link, MessageRow, NewMessage, PartInfo, Place } from './message.ts';
 import type { Removals } from './past-messages.ts';
@@ -117,7 +118,7 @@ export class CallTracker {
     this.#context = context;
     this.#removals = removals;
     this.#window = header?.window ?? EMPTY_WINDOW;
-    this.#hasSteps = format >= LIFE_FORMAT;
+    this.#hasSteps = hasRule(format, 'sharedCallIds');
     this.#openMax = this.#hasSteps ? PARALLEL_MAX : OPEN_PER_ID_MAX;
   }
 

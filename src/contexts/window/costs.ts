@@ -1,6 +1,6 @@
 /** Stores reported model calls with their misses of the prompt cache, and lists them. */
 import { messageRoom, sameUsage, type Usage } from '../records/budget.ts';
-import { LIFE_FORMAT } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { HOUR_CACHE, pricesOf } from './cache-cuts.ts';
 import { missOf } from './cache-misses.ts';
 import {
@@ -158,7 +158,8 @@ function callOf(
   const breakpointSeconds = header.rules?.hasHourMarks
     ? HOUR_CACHE.ttlSeconds
     : TTL_SECONDS_DEFAULT;
-  const contextModel = settings.model || (format >= LIFE_FORMAT ? config.model : '');
+  const contextModel =
+    settings.model || (hasRule(format, 'presentModelInCosts') ? config.model : '');
   return {
     usage,
     // A call that is reported late was still made before the next one.

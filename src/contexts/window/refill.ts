@@ -8,11 +8,11 @@
 import { cutTarget, triggerTokens } from '../records/budget.ts';
 import {
   NEW_RULES,
-  ROOM_FORMAT,
   type ContextConfig,
   type ContextHeader,
   type Rules,
 } from '../records/context-record.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { cutWindow, type CutInput, type CutWindow } from './cut-window.ts';
 import { findFirstMessages } from './first-messages.ts';
 import { ANSWER_BYTES_MAX } from './fit-window.ts';
@@ -87,7 +87,8 @@ export function mayLeaveRoom(
     ];
   };
   const kindOf = ({ model, policy: { strategy, skipKinds, savings } }: ContextConfig): string => {
-    if (format < ROOM_FORMAT) return JSON.stringify([model, strategy, skipKinds, savings]);
+    if (!hasRule(format, 'refillOnlyWithRoom'))
+      return JSON.stringify([model, strategy, skipKinds, savings]);
     // Another model leaves room only by its calibration, which isRefillDue sees.
     const cutsAsLastN = strategy === 'summary' && header.window.summary === undefined;
     return JSON.stringify([cutsAsLastN ? 'last_n' : strategy, skipKinds, savings]);

@@ -10,7 +10,8 @@ import { holds } from '../../../base/seq-ranges.ts';
 import { authorRemoval, authorWrites, readAuthor } from '../../records/people/authors.ts';
 import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
 import { removalOf, type CommandOf } from '../../records/commands.ts';
-import { isVisible, ROOM_FORMAT } from '../../records/context-record.ts';
+import { isVisible } from '../../records/context-record.ts';
+import { hasRule } from '../../records/format-rules.ts';
 import type { ContextHeader } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { erasedSeqs } from '../../records/erasures.ts';
@@ -50,7 +51,9 @@ export function purgeOwned(
   const reply = { ok: true, type: 'purge_owned', share } as const;
   if (share !== 'whole' || config === null) return answer(reply);
   const needsReading =
-    proposal.format >= ROOM_FORMAT && ownershipOf(config).basis === 'first' && isReadable(header);
+    hasRule(proposal.format, 'roomOwners') &&
+    ownershipOf(config).basis === 'first' &&
+    isReadable(header);
   if (!needsReading || hasPosts === false)
     return { ...purge(rows, context, header, proposal), reply };
   const inPart = answer({ ...reply, share: 'part' });

@@ -1,5 +1,6 @@
 /** Notes the people who had a share in a context before a command, and have none after it. */
-import { decodeConfig, isVisible, ROOM_FORMAT } from '../../records/context-record.ts';
+import { decodeConfig, isVisible } from '../../records/context-record.ts';
+import { hasRule } from '../../records/format-rules.ts';
 import type { Outcome } from '../../records/outcome.ts';
 import { personInKey } from '../../records/people/authors.ts';
 import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
@@ -15,7 +16,9 @@ export function withDepartures(stored: Rows, applied: Applied): Outcome {
   if (!outcome.writes.some(mayEndShare)) return outcome;
   const header = stored.header(context);
   // The authors of a purged context go with its other rows.
-  const isNoted = isVisible(header) ? format >= ROOM_FORMAT : header?.notesDepartures === true;
+  const isNoted = isVisible(header)
+    ? hasRule(format, 'departures')
+    : header?.notesDepartures === true;
   if (!isNoted) return outcome;
 
   const before = stored.config(context);

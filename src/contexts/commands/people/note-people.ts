@@ -5,7 +5,8 @@
 import { equalBytes } from '../../../base/codec.ts';
 import { rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
 import { decodeConfig, isVisible } from '../../records/context-record.ts';
-import { ROOM_FORMAT, type ContextConfig } from '../../records/context-record.ts';
+import { type ContextConfig } from '../../records/context-record.ts';
+import { hasRule } from '../../records/format-rules.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { decodeMessageRow, EDITS_MAX } from '../../records/message.ts';
 import type { Outcome } from '../../records/outcome.ts';
@@ -38,7 +39,8 @@ export function withPeople(stored: Rows, applied: Applied): Outcome {
   if (origin === undefined && type !== 'restore' && outcome.config?.ownership === undefined)
     return outcome;
   // These change the ownership by themselves.
-  if (format >= ROOM_FORMAT && (type === 'purge_owned' || type === 'erase_author')) return outcome;
+  if (hasRule(format, 'roomOwners') && (type === 'purge_owned' || type === 'erase_author'))
+    return outcome;
   const headerBefore = stored.header(context);
   const header = outcome.header ?? headerBefore;
   const configBefore = stored.config(context);
@@ -56,7 +58,7 @@ function concernsNobody({ command, outcome, config, format }: Change): boolean {
   const { owner, basis, asker } = config.ownership ?? UNOWNED;
   if (outcome.config !== null || basis === 'history') return false;
   const isAlone = owner !== '' && (basis === 'alone' || basis === 'first');
-  if (format >= ROOM_FORMAT && (isAlone || asker !== undefined)) return false;
+  if (hasRule(format, 'roomOwners') && (isAlone || asker !== undefined)) return false;
   return !outcome.writes.some(isAuthored);
 }
 
@@ -89,8 +91,9 @@ function recordOwnerAndAuthors(change: Change): Outcome {
   const earlier = earlierOwnership(change);
   const named = withMetadata(change, earlier);
   const writers = writersOf(change, named);
-  const decided =
-    format >= ROOM_FORMAT ? ownerAfter(change, named) : firstSpeakerAfter(change, named, writers);
+  const decided = hasRule(format, 'roomOwners')
+    ? ownerAfter(change, named)
+    : firstSpeakerAfter(change, named, writers);
   const merged = named.merges === earlier.merges ? undefined : named.merges.at(-1)?.from;
   const authors = authorsOf(change, { earlier, decided, writers, merged });
   const ownership =
@@ -138,7 +141,7 @@ function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> 
   const { earlier, decided, writers, merged } = decision;
   const former = formerOwnerOf(change, decision);
   const sender = senderOf(change);
-  const hasRoomRules = change.format >= ROOM_FORMAT;
+  const hasRoomRules = hasRule(change.format, 'roomOwners');
   // The log has the id of the sender, and only an erasure in this context removes it.
   const isVisit = hasRoomRules
     ? change.command.type !== 'repeat_history' && sender !== merged
@@ -159,7 +162,7 @@ function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> 
 function formerOwnerOf(change: Change, { earlier, decided, merged }: Decision): string {
   const { command, format, header, headerBefore } = change;
   const { owner, basis, asker = '' } = earlier;
-  if (format >= ROOM_FORMAT && owner === '') {
+  if (hasRule(format, 'roomOwners') && owner === '') {
     // A vote has made it shared before her claim, or before its fork.
     if (command.type === 'repeat_history') return senderOf(change);
     return command.type === 'copy' && headerBefore === undefined ? asker : '';
@@ -168,7 +171,7 @@ function formerOwnerOf(change: Change, { earlier, decided, merged }: Decision): 
   if (basis !== 'history') return owner;
   // Her claim was a guess, which only a further message or another claim refutes.
   const isRefuted = decided.owner !== '' || header.lastSeq !== headerBefore?.lastSeq;
-  return format >= ROOM_FORMAT && !isRefuted ? owner : '';
+  return hasRule(format, 'roomOwners') && !isRefuted ? owner : '';
 }
 
 interface Noted {
@@ -186,7 +189,7 @@ function noteAuthors(
   if (authors.size === 0) return [];
   const firstAsker = firstAskerOf(change, earlier);
   return [...authors].flatMap(([person, kind]) => {
-    if (change.format < ROOM_FORMAT) return noteAuthor(change, { person, kind });
+    if (!hasRule(change.format, 'authorTraces')) return noteAuthor(change, { person, kind });
     const isSender = person === senderOf(change);
     const isCreator = isSender && change.headerBefore === undefined;
     const traces = {

@@ -30,7 +30,7 @@ import { asCounted, chargeOf, isMeasured, isRefused } from './model-calls.ts';
 import { answer, type Outcome } from '../outcome.ts';
 import type { Rows, Write } from '../tables.ts';
 import { storedId, tenantOf } from '../tenants.ts';
-import { FACTS_FORMAT } from '../context-record.ts';
+import { hasRule } from '../format-rules.ts';
 
 /** Providers change their rates at multiples of this size of the input, such as 200,000. */
 const SIZE_STEP_TOKENS = 8000;
@@ -87,7 +87,7 @@ export function ledgerName(tenant: string, app?: string): string {
 export function appLedgerOf(rows: Rows, context: string, format: number): string | undefined {
   const header = rows.header(context);
   if (header?.status === 'purged') return header.appLedger;
-  if (format < FACTS_FORMAT) return undefined;
+  if (!hasRule(format, 'appLedgers')) return undefined;
   const app = labelledFields(rows.config(context)).get('app');
   return app === undefined ? undefined : ledgerName(tenantOf(context), app);
 }
