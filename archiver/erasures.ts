@@ -2,6 +2,8 @@
 import {
   decodeMessageHead,
   erasedRow,
+  needsErasing,
+  outlineOf,
   type ArchiveErasure,
   type MessageRow,
 } from '../src/contexts/records/index.ts';
@@ -33,10 +35,18 @@ const isNotRestoredAfter = (incarnation: string): string =>
   `NOT EXISTS (SELECT FROM contexts WHERE id = $1 AND incarnation > ${incarnation})`;
 
 /** Only messages without content have an empty role. A flush writes them with empty parts; only NULL deletes their words. */
-const NEXT_CONTENT = `
-SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages
-WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (role IS DISTINCT FROM '' OR parts IS NOT NULL) AND ${isNotRestoredAfter('$4')}
+const HAS_CONTENT = `(role IS DISTINCT FROM '' OR parts IS NOT NULL)`;
+/** $5: also the erased messages, whose heads may still have an author. */
+const NEXT_MESSAGES = `
+SELECT seq::float8 AS seq, row_head AS "rowHead", coalesce(role, '') AS role, ${HAS_CONTENT} AS "hasContent" FROM messages
+WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND ($5 OR ${HAS_CONTENT}) AND ${isNotRestoredAfter('$4')}
 ORDER BY seq LIMIT ${ERASE_ROWS}`;
+interface FoundMessage {
+  readonly seq: number;
+  readonly rowHead: Uint8Array;
+  readonly role: string;
+  readonly hasContent: boolean;
+}
 const ERASE_MESSAGES = `
 UPDATE messages m SET role = '', id = NULL, author = NULL, parts = NULL, metadata = NULL, body = e.body, row_head = e.row_head
 FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head)
@@ -94,18 +104,22 @@ async function eraseContext(client: Queryable, context: string, purgedAt: number
 /** Replaces the messages by rows without content. */
 async function eraseMessages(
   client: Queryable,
-  { context, from, upto, incarnation }: ArchiveErasure,
+  { context, from, upto, incarnation, keeps }: ArchiveErasure,
   render: RenderMessage,
 ): Promise<void> {
-  for (;;) {
-    const range = [context, from, upto, incarnation];
-    const { rows } = await client.query<{ seq: number; rowHead: Uint8Array }>(NEXT_CONTENT, range);
-    if (rows.length === 0) return;
-    const messages = rows.map(({ seq, rowHead }) => {
+  for (let next = from; ;) {
+    const range = [context, next, upto, incarnation, keeps === 'kind'];
+    const { rows } = await client.query<FoundMessage>(NEXT_MESSAGES, range);
+    const last = rows.at(-1);
+    if (last === undefined) return;
+    next = last.seq + 1;
+    const messages = rows.flatMap(({ seq, rowHead, role, hasContent }) => {
       const head = decodeMessageHead(rowHead);
       if (head === null) throw new Error(`archived message ${seq} has an invalid row head`);
-      return splitRow(seq, erasedRow(head), render);
+      if (!hasContent && !needsErasing(head, keeps)) return [];
+      return splitRow(seq, erasedRow(head, outlineOf(head, keeps, role)), render);
     });
+    if (messages.length === 0) continue;
     const columns = columnsOf(messages);
     await client.query(ERASE_MESSAGES, [
       context,

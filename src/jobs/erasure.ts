@@ -252,9 +252,9 @@ export class Erasure {
       // Images numbered up to `warmedAt` are obsolete. Newer images have higher numbers.
       if (header.erasing) steps.push(archiveErasure('images', { context, upto: header.warmedAt ?? 0 }));
       let isDone = true;
-      for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
+      for (const { fromSeq, endSeq, version, sinceVersion, keeps } of ranges ?? []) {
         if (sinceVersion === 0 && header.costKeys !== undefined) steps.push(archiveErasure('calls', { context, incarnation, upto: version }));
-        if (fromSeq < endSeq) steps.push(archiveErasure('messages', { context, incarnation, from: fromSeq, upto: endSeq - 1 }));
+        if (fromSeq < endSeq) steps.push(archiveErasure('messages', { context, incarnation, from: fromSeq, upto: endSeq - 1, ...(keeps && { keeps }) }));
         // A flush under way may still write what it has read before.
         if (header.archivedSeq < endSeq - 1 || header.archivedVersion < version) isDone = false;
       }

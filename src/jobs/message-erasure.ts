@@ -3,7 +3,7 @@
  * Erasure (erasure.ts) starts it, and then cleans the files of all replicas.
  */
 import type { GroupId } from '../../raft/types.ts';
-import { decodeErasures, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, PURGE_STEP_ROWS_MAX, replacementKey, type CommandOf, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeErasures, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, needsErasing, PURGE_STEP_ROWS_MAX, outlineOf, replacementKey, type CommandOf, type ErasedRange, type Keeps, type RowKey, type Table } from '../contexts/index.ts';
 import { headerOf, keyPages, type Storage } from '../storage/index.ts';
 import { JOBS, slices } from '../base/time-slices.ts';
 
@@ -52,9 +52,9 @@ class MessageErasure {
     this.options = options;
   }
 
-  async erase({ fromSeq, endSeq, sinceVersion, version }: ErasedRange): Promise<void> {
-    await this.eraseContents('message', fromSeq, endSeq);
-    await this.eraseContents('former', formerKey(fromSeq, 0), formerKey(endSeq, 0));
+  async erase({ fromSeq, endSeq, sinceVersion, version, keeps }: ErasedRange): Promise<void> {
+    await this.eraseContents('message', fromSeq, endSeq, keeps);
+    await this.eraseContents('former', formerKey(fromSeq, 0), formerKey(endSeq, 0), keeps);
     await this.eraseContents('replacement', replacementKey(sinceVersion, 0), replacementKey(version, 0));
     await this.propose();
   }
@@ -65,15 +65,15 @@ class MessageErasure {
     await this.propose();
   }
 
-  private async eraseContents(table: 'message' | 'former' | 'replacement', from: number, end: number): Promise<void> {
+  private async eraseContents(table: 'message' | 'former' | 'replacement', from: number, end: number, keeps?: Keeps): Promise<void> {
     const { storage, group, context } = this.options;
     await this.each(table, { from, end }, async (key) => {
       if (slices.isOver) await slices.next(JOBS);
       const row = decodeMessageRow(storage.get(group, table, context, key));
-      if (row === null || row.isErased === true) return;
+      if (row === null || !needsErasing(row, keeps)) return;
       // First, because after an interruption nothing else tells the calls.
       for (const call of callIdsOf(row)) await this.addCall(call);
-      await this.add(table, key, table === 'replacement' ? NO_VALUE : erasedRow(row));
+      await this.add(table, key, table === 'replacement' ? NO_VALUE : erasedRow(row, outlineOf(row, keeps)));
     });
   }
 

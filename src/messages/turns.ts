@@ -27,6 +27,7 @@
  * 8 and 9 are still Ada's, and 6 does not become Bob's. An open draft or a running call has the askers
  * that a message would have got at the time of its opening.
  */
+import { textOf } from '../base/codec.ts';
 import { ExactNumber, parseExact } from '../base/exact-json.ts';
 import { isObject, parseOr, valueEnd } from '../base/json.ts';
 import type { Speaker } from './roles.ts';
@@ -222,27 +223,23 @@ function distinct(...lists: (readonly string[])[]): string[] {
   return [...new Set(lists.flat())];
 }
 
-/** A message as JSON texts. */
-export interface Spelt {
-  readonly role: string;
-  readonly parts: string;
-  /** '': it has none. */
-  readonly id: string;
+/**
+ * Two messages are the same if they have equal keys and `mayShareId`. The key has role and parts as
+ * JSON values, so spaces, escapes and the order of members do not count.
+ */
+export function contentKey(roleText: Uint8Array, partsText: Uint8Array): string {
+  return normalJson(textOf(roleText)) + normalJson(textOf(partsText));
 }
 
-/** Equal role and parts, however their JSON is spelt. Two messages with different ids differ. */
-export function isSameMessage(a: Spelt, b: Spelt): boolean {
-  if (!mayShareId(a.id, b.id)) return false;
-  return (a.role === b.role && a.parts === b.parts) || contentKey(a) === contentKey(b);
-}
-
+/** The ids are JSON texts, or '' for none. */
 export function mayShareId(a: string, b: string): boolean {
-  return a === '' || b === '' || a === b || normalJson(a) === normalJson(b);
+  return a === '' || b === '' || isSameId(a, b);
 }
 
-/** Equal for messages with the same role and parts. */
-export function contentKey({ role, parts }: Pick<Spelt, 'role' | 'parts'>): string {
-  return normalJson(role) + normalJson(parts);
+export function isSameId(a: string, b: string): boolean {
+  if (a === '' || b === '') return false;
+  const mayBeRespelt = a.includes('\\') || b.includes('\\');
+  return mayBeRespelt ? normalJson(a) === normalJson(b) : a === b;
 }
 
 /** Above the highest FASTPACA_MAX_DEPTH. A stack that overflows would differ between replicas. */

@@ -161,6 +161,7 @@ export interface AuthoredAnswer {
   /** As in AuthoredPage, if the share is `part` or may be. */
   readonly seqs: SeqRanges;
   readonly unsure?: SeqRanges;
+  readonly erased?: SeqRanges;
   /** Messages that stay may have her words. */
   readonly hasLeftovers?: boolean;
   /** She has only spoken first, and the share `whole` is wrong. */

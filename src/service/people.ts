@@ -37,6 +37,8 @@ interface PersonsShare {
   readonly version: number;
   /** With the share `part`. */
   readonly seqs: SeqRanges;
+  /** Her erased questions, which still have her id. */
+  readonly erased: SeqRanges;
   /** The messages that an export leaves out of a whole context. */
   readonly others: SeqRanges;
   readonly hasLeftovers: boolean;
@@ -70,7 +72,7 @@ export class People {
       from = page.next;
     } while (from !== null);
 
-    const all = (field: 'seqs' | 'unsure' | 'others'): SeqRanges =>
+    const all = (field: 'seqs' | 'unsure' | 'erased' | 'others'): SeqRanges =>
       pages.reduce((seqs: SeqRanges, page) => union(seqs, page[field] ?? []), []);
     const hasPosts = pages.some((page) => page.hasPosts);
     const { share: found = 'none', version = 0 } = pages[0] ?? {};
@@ -78,7 +80,8 @@ export class People {
     const hers = minus(all('seqs'), all('unsure'));
     const hasLeftovers = pages.some((page) => page.hasLeftovers);
     const seqs = share === 'part' ? hers : [];
-    return { share, version, seqs, others: all('others'), hasLeftovers, hasPosts };
+    const [erased, others] = [all('erased'), all('others')];
+    return { share, version, seqs, erased, others, hasLeftovers, hasPosts };
   }
 
   /** Throws ApiError. */
@@ -107,9 +110,9 @@ export class People {
   async #eraseMessages(
     context: string,
     { person, deadline }: PersonErasure,
-    { version: readVersion, seqs: ranges, hasLeftovers }: PersonsShare,
+    { version: readVersion, seqs: hers, erased, hasLeftovers }: PersonsShare,
   ): Promise<PersonErased> {
-    const left = seqsOf(ranges);
+    const left = seqsOf(union(hers, erased));
     do {
       const seqs = left.splice(-ERASED_AT_ONCE).reverse();
       const step = { context, person, seqs, readVersion, isLast: left.length === 0, hasLeftovers };

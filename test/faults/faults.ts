@@ -381,7 +381,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'only-speaker-owns-channel': {
     source: 'src/contexts/commands/people/owner.ts',
-    from: 'return !addsPost(change);',
+    from: 'return !addsNamelessWords(change);',
     to: 'return true;',
     file: 'test/contexts/rooms.test.ts',
     test: "a backend's channel is not its only speaker's",

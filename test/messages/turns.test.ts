@@ -1,7 +1,14 @@
 /** The definitions of src/messages/turns.ts, on logs that are written as text. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isSameMessage, KINDS, kindOf, mayRetry, turnAt } from '../../src/messages/turns.ts';
+import {
+  contentKey,
+  KINDS,
+  kindOf,
+  mayRetry,
+  mayShareId,
+  turnAt,
+} from '../../src/messages/turns.ts';
 import type { Entry, KnownTurn, Log } from '../../src/messages/turns.ts';
 
 /** Each word takes a version: `kind`, `kind:author`, `?` for an unknown message, or `-SEQ` for a removal. */
@@ -106,6 +113,13 @@ test('the kind of a message follows from its speaker and its tool parts', () => 
     'post step step step',
   ]);
 });
+
+type Spelt = Readonly<Record<'role' | 'id' | 'parts', string>>;
+
+function isSameMessage(a: Spelt, b: Spelt): boolean {
+  const keyOf = ({ role, parts }: Spelt) => contentKey(Buffer.from(role), Buffer.from(parts));
+  return mayShareId(a.id, b.id) && keyOf(a) === keyOf(b);
+}
 
 test('the same message may differ in spaces, escapes and the order of keys', () => {
   const parts = '[{"type":"json","text":"é/😀","n":[1,12345678901234567890]}]';

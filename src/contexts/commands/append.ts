@@ -17,7 +17,8 @@ import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
 import { eraseReplacements } from './erase-replacements.ts';
 import { editAt } from '../records/window-history.ts';
 import { isOfModel } from '../window/floor.ts';
-import { withAuthorsOfRewound } from './people/original-authors.ts';
+import { originalsOf } from './people/original-authors.ts';
+import { copiesWrite, type Copy } from '../records/copies.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { findLargeTexts } from '../records/large-texts.ts';
@@ -98,8 +99,12 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   const added: NewMessage[] = [];
   const ids = new Set<string>();
   const refused: { readonly seq: number; readonly id: string }[] = [];
-  const messages = command.rewindTo === -1 ? command.messages : withAuthorsOfRewound(target, command);
-  const placed = messages.map((message): Placed | null => {
+  const keepsAll = hasRule(target.commandFormat ?? 0, 'allCopiesKeepAuthors');
+  const originals = originalsOf(keepsAll ? { ...target, rows: hot } : target, command);
+  const copies: Copy[] = [];
+  const placed = command.messages.map((given, index): Placed | null => {
+    const original = originals[index];
+    const message = original === undefined ? given : { ...given, author: original.author };
     const id = textOf(message.idText);
     const seq = id === '' ? 0 : seqOfId(now.rows, context, message.idText);
     const isRepeated = ids.has(id);
@@ -110,6 +115,7 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
     const step = seq === 0 ? null : replaceMessage(now, seq, message);
     if (step === null) {
       added.push(message);
+      if (original !== undefined) copies.push({ original: original.seq, copy: header.lastSeq + added.length });
       return null;
     }
     take(step);
@@ -121,7 +127,9 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   const before = steps.every(({ isMetadata }) => isMetadata) ? now.header : header;
   const outcome = addMessages(steps.length === 0 ? target : now, { ...command, messages: added }, { before, answered: { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, now.header) } });
   if (!outcome.reply.ok) return outcome;
-  return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
+  // A nameless answer may return without its question. Then only this link leads an erasure to it.
+  const links = keepsAll && !command.erase && copies.length > 0 ? [copiesWrite(target.rows, context, copies)] : [];
+  return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes, ...links], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
 }
 
 interface Placed {

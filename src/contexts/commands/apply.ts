@@ -24,6 +24,8 @@ import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
 import { withPeople } from './people/note-people.ts';
 import { forgetDepartures, withDepartures } from './people/note-departures.ts';
+import { withOutlines } from './people/remains.ts';
+import { withLateAnswer } from './people/unfinished-answers.ts';
 import { callerIn } from '../records/people/callers.ts';
 import { isFenced, setFence } from '../records/people/erasure-fences.ts';
 import { copy } from './fork.ts';
@@ -48,6 +50,8 @@ import { mayWithdraw, withWithdrawals } from './withdrawn-questions.ts';
 import { withWrites } from '../window/window-items.ts';
 
 const CONTEXT_UNITS_MAX = 256;
+/** Each adds what a command means for the people in its context. */
+const FOLLOW_UPS = [withOutlines, withPeople, withLateAnswer, withDepartures];
 
 /**
  * Applies `command`. `stampMs` is the cluster's time when it was proposed, in milliseconds since the epoch; a context's time
@@ -60,8 +64,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   if (isFenced(stored, command, { round: 2 })) return refuse('write_fenced');
   const entry = { command, stampMs: validStamp(stampMs), format };
   const decided = applyToContext(stored, stampMs, command, format);
-  const noted = withPeople(stored, { ...entry, outcome: decided });
-  return withDepartures(stored, { ...entry, outcome: noted });
+  return FOLLOW_UPS.reduce((outcome, follow) => follow(stored, { ...entry, outcome }), decided);
 }
 
 function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command, ArchiveCommand | { type: 'fence' | 'forget_departures' }>, format: number): Outcome {
@@ -88,9 +91,9 @@ type RowsCommand = Exclude<Command, CoolingCommand | ArchiveCommand | LossComman
 
 function applyToRows(stored: Rows, stampMs: number, command: RowsCommand, format: number): Outcome {
   const begin = (): Transaction => new Transaction(stored, { context: command.context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) });
-  if (command.type === 'erase_author') return eraseAuthor(begin(), command);
+  if (command.type === 'erase_author') return eraseAuthor(begin(), command, format);
   const outcome = applyWithEffects(stored, stampMs, command, format);
-  return hasRule(format, 'withdrawnQuestions') && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome) : outcome;
+  return hasRule(format, 'withdrawnQuestions') && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome, format) : outcome;
 }
 
 function applyWithEffects(stored: Rows, stampMs: number, command: Exclude<RowsCommand, { type: 'erase_author' }>, format: number): Outcome {
@@ -213,7 +216,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (header.status === 'copying') return refuse(command.type === 'put' || command.type === 'append' ? 'context_exists' : 'context_not_found');
   const config = rows.config(context);
   if (isPurged || config === undefined) return refuse('context_purged');
-  const target: Target = { rows, context, header, config, stampMs, format, keepsAuthors: hasRule(commandFormat, 'editsKeepAuthors') };
+  const target: Target = { rows, context, header, config, stampMs, format, commandFormat };
   // A repeated append to a tombstoned context still gets its first answer, and a second tombstone is none.
   if (command.type === 'append') return append(target, command);
   if (command.type === 'draft_finish') return finishDraft(target, command);

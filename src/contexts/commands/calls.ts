@@ -26,6 +26,7 @@ import { answer, type Outcome, type Reply, type Target } from '../records/outcom
 import { callerIn, callerOf } from '../records/people/callers.ts';
 import type { Write } from '../records/tables.ts';
 import { withAuthorsOfCopies } from './people/original-authors.ts';
+import { HotRows } from './restore-messages.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
 import { draftsWrite, draftWrite, newDraft, refuseEnded } from './drafts.ts';
 import type { StepCommand, Transaction } from './transaction.ts';
@@ -50,7 +51,8 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
   if (command.hasOwnId === true) tx.run({ type: 'own_id', context });
   if (turn !== null && hasRule(format, 'keptTasks')) keepTasks(tx, format);
   const refusal =
-    absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
+    absenceOf(tx.header) ??
+    (turn === null ? listCallAside(tx, call) : takeTurn(tx, { call, turn, format }));
   if (refusal !== null) return answer(refusal);
   const target = tx.target();
   const { version } = target.header;
@@ -109,7 +111,13 @@ function listCallAside(tx: Transaction, call: string): Refusal | null {
   return null;
 }
 
-function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | null {
+interface Taking {
+  readonly call: string;
+  readonly turn: TurnChanges;
+  readonly format: number;
+}
+
+function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | null {
   const { context } = tx;
   const before = tx.target();
   const drafts = listDrafts(before.rows, context);
@@ -119,8 +127,14 @@ function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | n
   const open = drafts.open.filter((id) => id !== call);
   const refusal = keyRefusal(before, turn.idempotency) ?? turnRefusal(before.header, open, turn);
   if (refusal !== null) return refusal;
+  const hot = new HotRows(before);
+  const authored = withAuthorsOfCopies({ ...before, rows: hot }, turn);
+  const needsOriginals =
+    hasRule(format, 'allCopiesKeepAuthors') && before.config.ownership !== undefined;
+  const missing = needsOriginals ? hot.refusal()?.reply : undefined;
+  if (missing?.ok === false) return missing;
   if (open.includes(turn.replaces)) giveWay(tx, turn.replaces);
-  for (const step of stepsOf(context, withAuthorsOfCopies(before, turn))) {
+  for (const step of stepsOf(context, authored)) {
     const reply = tx.run(step);
     if (!reply.ok) return reply;
   }

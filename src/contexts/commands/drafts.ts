@@ -46,9 +46,10 @@ export function openDraft(target: Target, command: CommandOf<'draft_open'>): Out
   return { ...answer(accepted(draft, 0)), writes };
 }
 
-export function newDraft({ bytesMax, ttlSeconds, metadataText }: Pick<Draft, 'bytesMax' | 'ttlSeconds' | 'metadataText'>, { header, stampMs, format }: Target): Draft {
+export function newDraft({ bytesMax, ttlSeconds, metadataText, origin }: CommandOf<'draft_open' | 'call_begin'>, { header, stampMs, format }: Target): Draft {
   const question = hasRule(format, 'withdrawnQuestions') && { asked: { version: header.version, lastSeq: header.lastSeq } };
-  return { state: 'open', offset: 0, rowCount: 0, bytes: 0, bytesMax, ttlSeconds, metadataText, updatedAt: stampMs, isStopped: false, seq: 0, version: 0, ...question };
+  const author = hasRule(format, 'draftsOfAllAskers') && Boolean(origin?.person) && { hasAuthor: true };
+  return { state: 'open', offset: 0, rowCount: 0, bytes: 0, bytesMax, ttlSeconds, metadataText, updatedAt: stampMs, isStopped: false, seq: 0, version: 0, ...question, ...author };
 }
 
 export function addToDraft({ rows, context, stampMs }: Target, { draft: id, offset, lines }: CommandOf<'draft_add'>): Outcome {

@@ -10,7 +10,7 @@ import { REFILL_DUE, withRules } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { isOfModel, stepStarts } from '../window/floor.ts';
-import { isQuestion } from '../window/what-is-a-question.ts';
+import { isQuestion } from '../records/turns/message-kinds.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind, rowLinks } from '../records/message.ts';
 import type { MessageRow, NewMessage, Place } from '../records/message.ts';
 import { idsOf } from '../records/message-ids.ts';
@@ -78,7 +78,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const before = messageOf(row);
   const isMetadata = hasRule(target.format, 'metadataEdits') && hasSameContent(before, given);
   const idText = given.idText.length === 0 ? before.idText : given.idText;
-  const editor = target.keepsAuthors === true ? undefined : given.author;
+  const editor = hasRule(target.commandFormat ?? 0, 'editsKeepAuthors') ? undefined : given.author;
   const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText };
   const version = header.version + 1;
   const calls = new CallTracker(rows, target, new Removals(rows, context));

@@ -50,9 +50,9 @@ export class HotRows implements Rows {
   }
 
   /** Refuses a change that asked for trimmed messages, or whose window holds some; null if there are none. */
-  refusal(window: WindowState): Outcome | null {
+  refusal(window?: WindowState): Outcome | null {
     const { trimmedSeq, untrimmed } = this.#before;
-    const ofWindow = minus(logRanges(window, trimmedSeq), untrimmed);
+    const ofWindow = window === undefined ? [] : minus(logRanges(window, trimmedSeq), untrimmed);
     let ranges = rangesOf([...this.#missed].sort((a, b) => a - b));
     for (let i = 0; i < ofWindow.length; i += 2) ranges = withRange(ranges, ofWindow[i] ?? 0, ofWindow[i + 1] ?? 0);
     return ranges.length === 0 ? null : answer({ ok: false, code: 'rows_needed', ranges, erasedVersion: this.#before.erasedVersion, incarnation: incarnationOf(this.#before) });

@@ -9,21 +9,29 @@
  *                            ^^^^  ^^^^                      ^^^^^^
  *
  * The model's own messages are no part of it, because writers save their progress in them. Nor
- * are the messages of a room's earlier speakers, unless the draft is theirs.
+ * are the messages of a room's earlier speakers, unless the draft is theirs: such a bystander may
+ * edit her post without stopping an answer. Her erasure does stop it (people/unfinished-answers.ts).
  */
 import { equalBytes, textOf } from '../../base/codec.ts';
-import { parseOr } from '../../base/json.ts';
 import { seqsOf } from '../../base/seq-ranges.ts';
+import { contentKey, isSameId } from '../../messages/turns.ts';
 import type { Command } from '../records/commands.ts';
 import { listDrafts, readDraft, type Asked } from '../records/draft-rows.ts';
-import { decodeMessageRow, messageOf, RoleKind, type MessageRow } from '../records/message.ts';
+import { hasRule } from '../records/format-rules.ts';
+import { kindOfRow } from '../records/turns/message-kinds.ts';
+import {
+  decodeMessageRow,
+  messageOf,
+  type MessageRow,
+  type NewMessage,
+} from '../records/message.ts';
 import type { Outcome } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import { readAuthor } from '../records/people/authors.ts';
 import type { Rows } from '../records/tables.ts';
 import { isOfModel } from '../window/floor.ts';
-import { isQuestion } from '../window/what-is-a-question.ts';
 import { draftWrite } from './drafts.ts';
+import { isSameInOrder } from './people/earlier-rules.ts';
 import type { Transaction } from './transaction.ts';
 
 /** Newest messages that are searched for a question. A change before them ends no draft. */
@@ -38,15 +46,15 @@ export function mayWithdraw(command: Command, { events }: Outcome): boolean {
   );
 }
 
-export function withWithdrawals(tx: Transaction, outcome: Outcome): Outcome {
+export function withWithdrawals(tx: Transaction, outcome: Outcome, format: number): Outcome {
   const { context } = tx;
   tx.add(outcome);
   const ownCount = tx.writeCount;
   for (const id of listDrafts(tx.rows, context).open) {
     const draft = readDraft(tx.rows, context, id);
     if (draft?.asked === undefined) continue;
-    const question = questionOf(tx, { id, asked: draft.asked, isCall: draft.call !== undefined });
-    const asked = askedAfter(tx, draft.asked, question);
+    const seqs = questionOf(tx, { id, asked: draft.asked, isCall: draft.call !== undefined });
+    const asked = askedAfter(tx, { asked: draft.asked, seqs }, format);
     if (asked === null) {
       tx.run({ type: 'draft_stop', context, draft: id });
       tx.run({ type: 'draft_end', context, draft: id, reason: 'deleted' });
@@ -77,36 +85,46 @@ function questionOf(tx: Transaction, { id, asked, isCall }: Answering): number[]
     return readAuthor(stored, context, author)?.drafts.includes(id) !== true;
   };
   for (const seq of log.toReversed()) {
-    const row = rowOf(stored, context, seq);
+    const row = decodeMessageRow(stored.get('message', context, seq));
     if (row === null || isOfModel(row)) {
       if (asker !== null) break;
       isAnswered = true;
       // A call continues a prefill. A message that only the archive has may be the user's.
       if (seq === log.at(-1) && (isCall || row === null)) question.push(seq);
-    } else if (row.beginsTurn || (!isAnswered && row.roleKind !== RoleKind.system)) {
-      if (!isOfBystander(row)) question.push(seq);
-      if (isQuestion(row)) asker ??= row.author;
+      continue;
     }
+    const kind = kindOfRow(row);
+    const isWaiting =
+      kind === 'question' || kind === 'remark' || (kind !== 'prompt' && !isAnswered);
+    if (isWaiting && !isOfBystander(row)) question.push(seq);
+    if (kind === 'question') asker ??= row.author;
   }
   return question.filter((seq) => removals.versionOf(seq) === 0);
 }
 
+interface Question {
+  readonly asked: Asked;
+  /** Newest first. */
+  readonly seqs: readonly number[];
+}
+
 /** The place of the question after the command. Null if it is withdrawn. */
-function askedAfter(tx: Transaction, asked: Asked, question: readonly number[]): Asked | null {
+function askedAfter(tx: Transaction, { asked, seqs }: Question, format: number): Asked | null {
   const { rows, context, header } = tx.target();
   const removals = new Removals(rows, context);
-  const removed: MessageRow[] = [];
-  for (const seq of question) {
-    const before = rowOf(tx.stored, context, seq);
+  const removed: NewMessage[] = [];
+  for (const seq of seqs) {
+    const before = messageIn(tx.stored, context, seq);
     if (removals.versionOf(seq) > 0) {
       if (before === null) return null;
       removed.push(before);
-    } else if (before !== null && !readsSame(before, rowOf(rows, context, seq))) {
-      return null;
+    } else if (before !== null) {
+      const now = messageIn(rows, context, seq);
+      if (now === null || !hasSameContent(before, now, format)) return null;
     }
   }
   if (removed.length === 0) return asked;
-  const lastSeq = movedTo(tx, removed);
+  const lastSeq = movedTo(tx, removed, format);
   return lastSeq === null ? null : { version: header.version, lastSeq };
 }
 
@@ -114,39 +132,35 @@ function askedAfter(tx: Transaction, asked: Asked, question: readonly number[]):
  * A client inserts a message by a rewind that appends the later ones again, under their ids.
  * Returns the new seq of the first of `newestFirst`, or null unless all of them have returned.
  */
-function movedTo(tx: Transaction, newestFirst: readonly MessageRow[]): number | null {
+function movedTo(tx: Transaction, newestFirst: readonly NewMessage[], format: number) {
   // Equal words alone may be another question, such as a second "yes".
-  if (newestFirst.every((row) => idOf(row) === '')) return null;
+  if (newestFirst.every(({ idText }) => idText.length === 0)) return null;
   const { rows, context, header } = tx.target();
   const lastBefore = tx.stored.header(context)?.lastSeq ?? 0;
   const found: number[] = [];
   for (let seq = header.lastSeq; seq > lastBefore; seq--) {
     const sought = newestFirst[found.length];
-    const row = rowOf(rows, context, seq);
-    if (sought && row && idOf(row) === idOf(sought) && readsSame(sought, row)) found.push(seq);
+    const added = messageIn(rows, context, seq);
+    if (sought === undefined || added === null || !hasSameId(sought, added, format)) continue;
+    if (hasSameContent(sought, added, format)) found.push(seq);
   }
   return found.length === newestFirst.length ? Math.max(...found) : null;
 }
 
-/** Whether a model reads the same. A client that writes a message back may respell its JSON. */
-function readsSame(before: MessageRow, after: MessageRow | null): boolean {
-  if (after === null) return false;
-  const was = messageOf(before);
-  const now = messageOf(after);
-  if (!equalBytes(was.roleText, now.roleText)) return false;
-  if (equalBytes(was.partsText, now.partsText)) return true;
-  return respelt(was.partsText) === respelt(now.partsText);
+/** Also if neither has one. */
+function hasSameId(a: NewMessage, b: NewMessage, format: number): boolean {
+  if (equalBytes(a.idText, b.idText)) return true;
+  return hasRule(format, 'sameAsJson') && isSameId(textOf(a.idText), textOf(b.idText));
 }
 
-function respelt(json: Uint8Array): string {
-  const text = textOf(json);
-  return JSON.stringify(parseOr(text, text));
+/** A client that writes a message back may respell its JSON. */
+function hasSameContent(a: NewMessage, b: NewMessage, format: number): boolean {
+  if (!hasRule(format, 'sameAsJson')) return isSameInOrder(a, b);
+  const isSpeltSame = equalBytes(a.roleText, b.roleText) && equalBytes(a.partsText, b.partsText);
+  return isSpeltSame || contentKey(a.roleText, a.partsText) === contentKey(b.roleText, b.partsText);
 }
 
-function idOf(row: MessageRow): string {
-  return textOf(messageOf(row).idText);
-}
-
-function rowOf(rows: Rows, context: string, seq: number): MessageRow | null {
-  return decodeMessageRow(rows.get('message', context, seq));
+function messageIn(rows: Rows, context: string, seq: number): NewMessage | null {
+  const row = decodeMessageRow(rows.get('message', context, seq));
+  return row && messageOf(row);
 }

@@ -41,7 +41,9 @@ const CALL_DRAFT = withOptional(BASE_DRAFT, 'call', USAGE);
 const ASKED = record({ version: UINT, lastSeq: UINT });
 export interface Asked extends ValueOf<typeof ASKED> {}
 /** `asked`: the log that ends with the draft's question (commands/withdrawn-questions.ts). Needs ROOM_FORMAT. */
-const DRAFT = withOptional(CALL_DRAFT, 'asked', ASKED, 1);
+const ASKED_DRAFT = withOptional(CALL_DRAFT, 'asked', ASKED, 1);
+/** `hasAuthor`: the request that opened it named a person. Needs TURN_FORMAT. */
+const DRAFT = withOptional(ASKED_DRAFT, 'hasAuthor', BOOL, 2);
 export interface Draft extends ValueOf<typeof DRAFT> {}
 export const { encode: encodeDraft, decode: decodeDraft } = row(DRAFT);
 

@@ -2,6 +2,7 @@
 import {
   ASCENDING,
   list,
+  oneOf,
   record,
   row,
   UINT,
@@ -21,7 +22,12 @@ const RANGE = record({
   sinceVersion: UINT,
 });
 /** `person`: the hash of the person whose erasure waits for this one. Needs POSITION_FORMAT. */
-const ERASURE = withOptional(RANGE, 'person', UINT);
+const PERSONS_RANGE = withOptional(RANGE, 'person', UINT);
+/** The outline of erased messages (commands/people/remains.ts). `author` includes the kind. */
+export const KEEPS = oneOf('kind', 'author');
+export type Keeps = ValueOf<typeof KEEPS>;
+/** `keeps`: needs TURN_FORMAT. */
+const ERASURE = withOptional(PERSONS_RANGE, 'keeps', KEEPS, 1);
 export interface ErasedRange extends ValueOf<typeof ERASURE> {}
 export const { encode: encodeErasures, decode: decodeErasures } = row(list(ERASURE));
 

@@ -98,7 +98,7 @@ const FIRST_FORMAT = {
   /** A nameless draft belongs to all its askers (commands/people/unfinished-answers.ts). */
   draftsOfAllAskers: TURN_FORMAT,
   /** An erased message keeps its kind, and a question its author (commands/people/remains.ts). */
-  erasedRemains: TURN_FORMAT,
+  erasedOutlines: TURN_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

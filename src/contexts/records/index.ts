@@ -14,7 +14,7 @@ export {
   unarchivedHeader,
 } from './archive/archive-marks.ts';
 export * from './attachments.ts';
-export { erasedSeqs } from './erasures.ts';
+export { erasedSeqs, type Keeps } from './erasures.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';
 export * from './calls/ledger.ts';
@@ -31,6 +31,7 @@ export * from './default-settings.ts';
 export * from './draft-rows.ts';
 export * from './format-rules.ts';
 export * from './message.ts';
+export { isQuestion, needsErasing, outlineOf } from './turns/message-kinds.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';
 export { MessageIds, seqOfId } from './message-ids.ts';
 export {

@@ -105,8 +105,8 @@ export interface Target {
   readonly stampMs: number;
   /** Of the encoded command. */
   readonly format: number;
-  /** An edit leaves the message its author's. From ROOM_FORMAT on. */
-  readonly keepsAuthors?: boolean;
+  /** Of the command that the step belongs to. The steps of a model call keep CALL_FORMAT as their `format`. */
+  readonly commandFormat?: number;
 }
 
 /** Announces the stored window of `header`; `wasDue`: whether compaction was due before the change. */

@@ -1,29 +1,21 @@
 /**
- * Finds a person's messages in a context that others share: those that she has written,
- * removed ones too, and the answers to them that name nobody. A backend often stores answers without
- * a name. Such an answer counts for all who have asked since the answer before it:
- *
- *   log      Ada's question   answer   Bob's question   answer   Bob's   Ada's   answer   answer
- *   Ada's    yes              yes      no               no       no      yes     yes      yes
- *
- * After a rewind, the questions that count are those which the answer followed when it was written.
+ * Finds a person's messages in a context that others share, removed ones too: those that she has
+ * written, and the nameless ones of which she is an asker. src/messages/turns.ts has the rules.
  */
 import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
-import { decodeMessageRow, RoleKind, type MessageRow } from '../records/message.ts';
-import { isOfModelOrTool } from '../records/people/answers.ts';
-import { personOf, type Ownership } from '../records/people/ownership.ts';
-import { formerAt, Removals } from '../records/past-messages.ts';
-import type { Rows } from '../records/tables.ts';
+import { turnAt, type Entry, type KnownTurn, type Log, type Turn } from '../../messages/turns.ts';
+import type { MessageRow } from '../records/message.ts';
+import { StoredLog, type LogSource } from '../records/turns/stored-log.ts';
 
 /** Messages of one read. */
 const PAGE = 256;
+/** The two names in the turn of a cursor, which so stays small in a room of any size. */
+const SOUGHT = 'sought';
+const OTHER = 'other';
 
 export interface AuthoredCursor {
   readonly seq: number;
-  /** She is among those who asked last. */
-  readonly hasAsked: boolean;
-  /** An answer has followed their questions. */
-  readonly isAnswered: boolean;
+  readonly known?: KnownTurn | undefined;
 }
 
 export interface AuthoredQuery {
@@ -32,19 +24,18 @@ export interface AuthoredQuery {
   readonly from: AuthoredCursor | null;
 }
 
-interface Source {
-  /** With the messages that only the archive has. */
-  readonly rows: Pick<Rows, 'get'>;
-  readonly context: string;
+/** The rows of a read include those that only the archive has. */
+interface Source extends LogSource {
   readonly lastSeq: number;
-  readonly ownership: Ownership;
 }
 
 export interface AuthoredPage {
-  /** With `unsure`, which erasures before ROOM_FORMAT take too. */
+  /** Her messages, and those of `unsure`. Nodes of 0.3.0 erase both. */
   readonly seqs: SeqRanges;
-  /** They may have her words: others' messages with her edit, and unknown roles after her question. */
+  /** These stay, and may have her words: others' messages with her edit, and those in doubt. */
   readonly unsure: SeqRanges;
+  /** Her erased questions, which still have her id. */
+  readonly erased: SeqRanges;
   /** Of the messages that are not hers, some name nobody. */
   readonly hasNameless: boolean;
   /** Some of those are no system prompts. */
@@ -53,97 +44,99 @@ export interface AuthoredPage {
 }
 
 type Match = (person: string) => boolean;
+type Verdict = 'hers' | 'unsure' | 'not hers';
 
 export function authoredPage(source: Source, { person, from }: AuthoredQuery): AuthoredPage {
-  return pageOf(source, from, (author) => author === person);
+  return new Scan(source, (author) => author === person).page(from);
 }
 
 /** The same for all other people together. */
 export function othersPage(source: Source, { person, from }: AuthoredQuery): AuthoredPage {
-  return pageOf(source, from, (author) => author !== '' && author !== person);
+  return new Scan(source, (author) => author !== '' && author !== person).page(from);
 }
 
-function pageOf(source: Source, from: AuthoredCursor | null, matches: Match): AuthoredPage {
-  const { lastSeq } = source;
-  const removals = new Removals(source.rows, source.context);
-  let { seq, hasAsked, isAnswered } = from ?? { seq: 1, hasAsked: false, isAnswered: false };
-  const findings = new Findings(matches);
-  for (const end = Math.min(seq + PAGE, lastSeq + 1); seq < end; seq++) {
-    const row = rowAt(source, seq);
-    if (row.isErased === true) continue;
-    const authors = authorsOf(source, seq, row);
-    const isAnswer = isAnswerRow(row);
-    if (isAnswer && !removals.isCurrentAt(seq - 1, row.version)) {
-      const earlier = removals.current(1, seq, row.version);
-      // A question that was removed while it waited may still get its answer.
-      hasAsked = (hasAsked && !isAnswered) || hasAskedLast(source, earlier, matches);
-    }
-    if (row.beginsTurn) hasAsked = matches(authors[0] ?? '') || (hasAsked && !isAnswered);
-    if (row.beginsTurn || isAnswer) isAnswered = isAnswer && !isToolStep(row);
-    findings.add(seq, row, { authors, followsHer: isAnswer && hasAsked });
-  }
-  return { ...findings, next: seq > lastSeq ? null : { seq, hasAsked, isAnswered } };
-}
-
-class Findings {
-  seqs: SeqRanges = [];
-  unsure: SeqRanges = [];
-  hasNameless = false;
-  hasPosts = false;
-
+class Scan {
+  readonly #source: Source;
   readonly #matches: Match;
+  readonly #stored: StoredLog;
+  /** The stored log with SOUGHT or OTHER for each name. */
+  readonly #log: Log;
+  #known: KnownTurn | undefined;
+  readonly #found = {
+    seqs: [] as SeqRanges,
+    unsure: [] as SeqRanges,
+    erased: [] as SeqRanges,
+    hasNameless: false,
+    hasPosts: false,
+  };
 
-  constructor(matches: Match) {
+  constructor(source: Source, matches: Match) {
+    const stored = new StoredLog(source);
+    this.#source = source;
     this.#matches = matches;
+    this.#stored = stored;
+    this.#log = {
+      at: (seq) => this.#labelled(stored.at(seq)),
+      isCurrentAt: (seq, version) => stored.isCurrentAt(seq, version),
+      currentBefore: (seq, version) => stored.currentBefore(seq, version),
+    };
   }
 
-  /** `followsHer`: she is among those who asked last before it, and it is no question or prompt. */
-  add(seq: number, row: MessageRow, seen: { authors: string[]; followsHer: boolean }): void {
-    const [author = '', ...editors] = seen.authors;
-    const mayAnswerHer = seen.followsHer && author === '';
-    const isHers = this.#matches(author) || (mayAnswerHer && isOfModelOrTool(row));
-    const isUnsure = !isHers && (mayAnswerHer || editors.some(this.#matches));
-    if (isHers || isUnsure) this.seqs = withRange(this.seqs, seq, seq + 1);
-    if (isUnsure) this.unsure = withRange(this.unsure, seq, seq + 1);
-    if (isHers || author !== '') return;
-    this.hasNameless = true;
-    this.hasPosts ||= row.roleKind !== RoleKind.system;
+  page(from: AuthoredCursor | null): AuthoredPage {
+    const { lastSeq } = this.#source;
+    const first = from?.seq ?? 1;
+    const end = Math.min(first + PAGE, lastSeq + 1);
+    this.#known = from?.known;
+    for (let seq = first; seq < end; seq++) this.#visit(seq);
+    return { ...this.#found, next: end > lastSeq ? null : { seq: end, known: this.#known } };
   }
-}
 
-function rowAt({ rows, context }: Source, seq: number): MessageRow {
-  const row = decodeMessageRow(rows.get('message', context, seq));
-  if (row === null) throw new Error(`message ${seq} of ${JSON.stringify(context)} is missing`);
-  return row;
-}
+  #labelled(entry: Entry | null): Entry | null {
+    if (entry === null || entry.author === '') return entry;
+    return { ...entry, author: this.#matches(entry.author) ? SOUGHT : OTHER };
+  }
 
-function isAnswerRow({ beginsTurn, roleKind }: MessageRow): boolean {
-  return !beginsTurn && roleKind !== RoleKind.system;
-}
-
-/** The answer goes on after it, even if another person speaks meanwhile. */
-function isToolStep({ calls, linkCount }: MessageRow): boolean {
-  return calls || linkCount > 0;
-}
-
-/** Whether one of the last questions in a row among these messages is hers. */
-function hasAskedLast(source: Source, messages: SeqRanges, matches: Match): boolean {
-  let hasQuestion = false;
-  for (let i = messages.length - 2; i >= 0; i -= 2) {
-    const [from = 0, end = 0] = messages.slice(i, i + 2);
-    for (let seq = end - 1; seq >= from; seq--) {
-      const row = rowAt(source, seq);
-      if (row.isErased === true || (hasQuestion && isAnswerRow(row))) return false;
-      if (row.beginsTurn && matches(authorsOf(source, seq, row)[0] ?? '')) return true;
-      hasQuestion ||= row.beginsTurn;
+  #visit(seq: number): void {
+    const found = this.#found;
+    const row = this.#stored.rowAt(seq);
+    if (row === null) return this.#add(seq, 'unsure');
+    if (row.isErased === true) {
+      if (this.#namesHer(seq, row)) found.erased = withRange(found.erased, seq, seq + 1);
+      return;
     }
+    const entry = this.#stored.entryOf(seq, row);
+    if (entry === null) return;
+    const verdict = this.#verdictOf(entry);
+    const hasHerEdit = verdict === 'not hers' && this.#namesHer(seq, row);
+    this.#add(seq, hasHerEdit ? 'unsure' : verdict);
+    if (verdict === 'hers' || entry.author !== '') return;
+    found.hasNameless = true;
+    found.hasPosts ||= entry.kind !== 'prompt';
   }
-  return false;
-}
 
-/** Of each content of a message, the oldest first. Before ROOM_FORMAT, an edit had its editor's name. */
-function authorsOf({ rows, context, ownership }: Source, seq: number, row: MessageRow): string[] {
-  const numbers = Array.from({ length: row.edit?.count ?? 0 }, (_, number) => number);
-  const formers = numbers.flatMap((number) => formerAt(rows, context, seq, number) ?? []);
-  return [...formers, row].map((content) => personOf(content, ownership));
+  #namesHer(seq: number, row: MessageRow): boolean {
+    return this.#stored.namesOf(seq, row).some(this.#matches);
+  }
+
+  #verdictOf(entry: Entry): Verdict {
+    const { seq, kind, author } = entry;
+    if (author !== '') return this.#matches(author) ? 'hers' : 'not hers';
+    if (kind === 'question' || kind === 'prompt') return 'not hers';
+    const turn = turnAt(this.#log, entry, this.#known);
+    this.#known = { seq, turn };
+    if (this.#isAsker(turn)) return kind === 'post' ? 'unsure' : 'hers';
+    return turn.hasUnknown || turn.doubtful.includes(SOUGHT) ? 'unsure' : 'not hers';
+  }
+
+  /** An unknown question is hers if nobody else has ever asked in the context. */
+  #isAsker({ askers, hasUnknown }: Turn): boolean {
+    const { asker: onlyAsker = '' } = this.#source.ownership;
+    return askers.includes(SOUGHT) || (hasUnknown && this.#matches(onlyAsker));
+  }
+
+  #add(seq: number, verdict: Verdict): void {
+    const found = this.#found;
+    if (verdict !== 'not hers') found.seqs = withRange(found.seqs, seq, seq + 1);
+    if (verdict === 'unsure') found.unsure = withRange(found.unsure, seq, seq + 1);
+  }
 }

@@ -16,7 +16,7 @@ import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { findDirectives } from './find-directives.ts';
 import { isOfModel } from './floor.ts';
-import { isQuestion } from './what-is-a-question.ts';
+import { isQuestion } from '../records/turns/message-kinds.ts';
 import { withoutGuessedOutputs } from './guessed-outputs.ts';
 import { loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';

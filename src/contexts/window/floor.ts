@@ -15,7 +15,7 @@ import {
   type Place,
 } from '../records/message.ts';
 import { isReasoning, untagged } from '../records/part-tags.ts';
-import { isQuestion } from './what-is-a-question.ts';
+import { isQuestion } from '../records/turns/message-kinds.ts';
 import {
   hasTextResult,
   limiterOf,

@@ -9,7 +9,7 @@ import { messageAt, Removals } from '../records/past-messages.ts';
 import { Cuts, isEdit, revisionAt, windowAt, type WindowView } from '../records/window-history.ts';
 import { logRanges } from '../records/window-state.ts';
 import { isWholeWindow, projectView, type WindowRead } from './fit-window.ts';
-import { isQuestion } from './what-is-a-question.ts';
+import { isQuestion } from '../records/turns/message-kinds.ts';
 
 export interface Question {
   readonly seq: number;

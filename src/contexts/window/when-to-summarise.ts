@@ -12,7 +12,7 @@ import {
 } from '../records/window-state.ts';
 import { findFirstMessages } from './first-messages.ts';
 import { fitUnits } from './fit-window.ts';
-import { isQuestion } from './what-is-a-question.ts';
+import { isQuestion } from '../records/turns/message-kinds.ts';
 import {
   coveredEnd,
   leftEnd,

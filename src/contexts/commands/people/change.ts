@@ -1,20 +1,19 @@
 /** An applied command of a client, and what it shows of the people behind it. */
-import { seqsOf } from '../../../base/seq-ranges.ts';
+import { asks, type Kind } from '../../../messages/turns.ts';
 import type { Command } from '../../records/commands.ts';
 import { encodeConfig } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
+import { hasRule } from '../../records/format-rules.ts';
+import { kindOfRow, knownKindOf } from '../../records/turns/message-kinds.ts';
 import { decodeMessageRow, hasAuthor, type MessageRow } from '../../records/message.ts';
 import { indexWrites } from '../../records/metadata-index.ts';
 import type { Outcome, Target } from '../../records/outcome.ts';
-import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
-import { Removals } from '../../records/past-messages.ts';
+import { personOf, type Ownership } from '../../records/people/ownership.ts';
 import type { Rows, Table, Write } from '../../records/tables.ts';
 
 const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replacement']);
 /** Messages after the system prompt that are searched for a question. Beyond them, one is assumed. */
 const GREETINGS_MAX = 16;
-/** The newest messages, which are searched for the question of a draft. */
-const STEPS_MAX = 64;
 
 export interface Applied {
   readonly command: Command;
@@ -77,42 +76,39 @@ export function addedRows({ outcome, headerBefore }: Change): MessageRow[] {
   });
 }
 
-/** Whether the context had a question before the command. */
-export function hadQuestion({ stored, command, headerBefore: header }: Change): boolean {
+/** The kind of a message for this command. */
+export function kindIn({ format }: Applied, row: MessageRow): Kind {
+  const kind = kindOfRow(row);
+  return kind === 'remark' && !hasRule(format, 'remarks') ? 'question' : kind;
+}
+
+/** The added messages that make their authors askers. */
+export function addedQuestions(change: Change): MessageRow[] {
+  return addedRows(change).filter((row) => asks(kindIn(change, row), row.author));
+}
+
+/** Whether the context had a question before the command. An unknown message counts as one. */
+export function hadQuestion(change: Change): boolean {
+  const { stored, command, format, headerBefore: header } = change;
   if (header === undefined) return false;
   if (header.lastSeq - header.leadingSeq > GREETINGS_MAX) return true;
   for (let seq = header.leadingSeq + 1; seq <= header.lastSeq; seq++) {
     const row = decodeMessageRow(stored.get('message', command.context, seq));
-    if (row?.beginsTurn !== false) return true;
+    if (row === null || kindIn(change, row) === 'question') return true;
+    const kind = knownKindOf(row) ?? 'question';
+    if (kind === 'question' && hasRule(format, 'erasedOutlines')) return true;
   }
   return false;
 }
 
-/** The people whose words the command has stored, in the order of their messages. */
+/** The authors of the messages that the command has stored, in their order. */
 export function writersOf(change: Change, ownership: Ownership): string[] {
   const writers = new Set<string>();
   for (const write of change.outcome.writes) {
     const row = isAuthored(write) ? decodeMessageRow(write.value ?? undefined) : null;
     if (row !== null) writers.add(personOf(row, ownership));
   }
-  const drafter = drafterOf(change);
-  if (drafter !== '') writers.add(drafter);
   return [...writers];
-}
-
-/** The person whose draft the command opens, or ''. One that names nobody answers the last question. */
-export function drafterOf({ stored, command, header, config }: Change): string {
-  if (draftOf(command) === null) return '';
-  const { context, origin, type } = command;
-  if (origin?.person) return origin.person;
-  const { ownership = UNOWNED } = config;
-  if (type !== 'draft_open' || !ownership.hasAuthors) return '';
-  const newest = new Removals(stored, context).lastCurrent(header.lastSeq + 1, STEPS_MAX);
-  for (const seq of seqsOf(newest).toReversed()) {
-    const row = decodeMessageRow(stored.get('message', context, seq));
-    if (row?.beginsTurn === true) return personOf(row, ownership);
-  }
-  return '';
 }
 
 /** The draft that the command opens. A call aside stores no text. */

@@ -4,9 +4,10 @@
  * and the last step removes her id. Until then the index has her, so a later call continues. If her
  * words may be elsewhere in it, the context is listed among her leftovers.
  */
+import { firstWhere } from '../../../base/binary-search.ts';
 import { encodeUtf8, textOf } from '../../../base/codec.ts';
 import { mergePatch } from '../../../base/json.ts';
-import { holds } from '../../../base/seq-ranges.ts';
+import { holds, minus, seqsOf } from '../../../base/seq-ranges.ts';
 import { authorRemoval, authorWrites, readAuthor } from '../../records/people/authors.ts';
 import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
 import { removalOf, type CommandOf } from '../../records/commands.ts';
@@ -14,7 +15,7 @@ import { isVisible } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import type { ContextHeader } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
-import { erasedSeqs } from '../../records/erasures.ts';
+import { erasedSeqs, erasuresOf } from '../../records/erasures.ts';
 import { personHash } from '../../records/people/erasure-fences.ts';
 import { leavesTraces, leftoversWrites } from '../../records/people/leftovers.ts';
 import { answer, refuse, windowEvent, type Outcome, type Reply } from '../../records/outcome.ts';
@@ -23,7 +24,8 @@ import { namesIn, ownedBy, ownershipOf, USER_FIELD } from '../../records/people/
 import { isIdleBefore } from '../../records/retention.ts';
 import { listing, type Rows } from '../../records/tables.ts';
 import { tenantOf } from '../../records/tenants.ts';
-import { encodeCut } from '../../records/window-history.ts';
+import { encodeCut, versionOfSeq } from '../../records/window-history.ts';
+import { authoredPage } from '../../window/authored.ts';
 import { afterStep } from '../edit-messages.ts';
 import { canErase, eraseRange } from '../erase-messages.ts';
 import { eraseReplacements } from '../erase-replacements.ts';
@@ -32,9 +34,12 @@ import { skipUsed } from '../skip-versions.ts';
 import { statusCut } from '../tombstone.ts';
 import type { Transaction } from '../transaction.ts';
 import { ownershipChange } from './change.ts';
+import { namelessDraftsOf } from './unfinished-answers.ts';
 
 /** Messages of one command: each is a change of the window, and may read its history. */
 export const ERASED_AT_ONCE = 16;
+
+type Step = CommandOf<'erase_author'>;
 
 export function purgeOwned(
   rows: Rows,
@@ -78,23 +83,30 @@ function asShared(
   return { header, config: changed.config, writes: [...changed.writes, ...noted] };
 }
 
-export function eraseAuthor(tx: Transaction, command: CommandOf<'erase_author'>): Outcome {
+/** One step of the erasure of her part. */
+export function eraseAuthor(tx: Transaction, command: Step, format: number): Outcome {
   const { context, header: before } = tx;
-  const { person, seqs, readVersion, isLast } = command;
-  if (seqs.length > ERASED_AT_ONCE) return refuse('invalid_command');
+  const { person, readVersion, isLast } = command;
+  if (command.seqs.length > ERASED_AT_ONCE) return refuse('invalid_command');
   const config = tx.rows.config(context) ?? null;
   // The ownership may have changed since the proposer read her messages.
   if (!isVisible(before) || shareOf(tx.rows, { context, config }, person) !== 'part')
     return answer(progress(false));
   if (before.status === 'tombstoned') tx.run({ type: 'undelete', context });
-  for (const seq of seqs) {
-    if (holds(erasedSeqs(tx.rows, context), seq)) continue;
+
+  // Both need her questions, which lose her name in this step.
+  const hasAllAskers = hasRule(format, 'draftsOfAllAskers');
+  const step = hasAllAskers ? withUnreadMessages(tx.target(), command) : command;
+  if (hasAllAskers) endDrafts(tx, namelessDraftsOf(tx.target(), person));
+
+  for (const seq of step.seqs) {
+    if (isErasedAlready(tx, seq, format)) continue;
     const reply = tx.run({ type: 'edit', context, ...removalOf(seq), erase: true });
     if (!reply.ok) return answer(asOf(before, reply));
   }
   const isDone = isLast && (readAuthor(tx.rows, context, person)?.lastVersion ?? 0) <= readVersion;
   if (isDone && !canErase(tx.target())) return refuse('erasures_pending');
-  noteLeftovers(tx, command, isDone);
+  noteLeftovers(tx, step, isDone);
   if (isDone) forgetPerson(tx, person);
   if (before.status === 'tombstoned') tx.run({ type: 'tombstone', context });
   // An erasure by age must find the context again, and this one must not postpone its expiry.
@@ -103,9 +115,40 @@ export function eraseAuthor(tx: Transaction, command: CommandOf<'erase_author'>)
   return tx.outcome(progress(isDone));
 }
 
+/**
+ * The step with the answers to her that were stored after the proposer's read. They follow that
+ * read at once, so one page has them. Those that are too many for a step become leftovers.
+ */
+function withUnreadMessages({ rows, context, header, config }: Target, step: Step): Step {
+  const { lastSeq } = header;
+  const isUnread = (seq: number): boolean => versionOfSeq(rows, context, seq) > step.readVersion;
+  const from = { seq: firstWhere(1, lastSeq + 1, isUnread) };
+  const source = { rows, context, lastSeq, ownership: ownershipOf(config) };
+  const { seqs, unsure } = authoredPage(source, { person: step.person, from });
+  const hers = seqsOf(minus(minus(seqs, unsure), erasedSeqs(rows, context)));
+  const hasLeftovers = unsure.length > 0 || hers.length > ERASED_AT_ONCE;
+  const all = [...hers.slice(-ERASED_AT_ONCE).toReversed(), ...step.seqs];
+  return { ...step, seqs: all, ...(hasLeftovers && { hasLeftovers }) };
+}
+
+/** A question that a moderator has erased still has her id (remains.ts), so it is erased again. */
+function isErasedAlready({ rows, stored, context }: Transaction, seq: number, format: number) {
+  if (!hasRule(format, 'erasedOutlines')) return holds(erasedSeqs(rows, context), seq);
+  const earlierCount = erasuresOf(stored, context).length;
+  return erasuresOf(rows, context).some(({ fromSeq, endSeq, keeps }, index) => {
+    const dropsAuthor = keeps === 'kind' || index >= earlierCount;
+    return dropsAuthor && fromSeq <= seq && seq < endSeq;
+  });
+}
+
+function endDrafts(tx: Transaction, drafts: readonly string[]): void {
+  for (const draft of drafts)
+    tx.run({ type: 'draft_end', context: tx.context, draft, reason: 'deleted' });
+}
+
 /** With each step, because a later read no longer sees what followed her questions. */
-function noteLeftovers(tx: Transaction, command: CommandOf<'erase_author'>, isDone: boolean): void {
-  const { context, person, hasLeftovers } = command;
+function noteLeftovers(tx: Transaction, step: Step, isDone: boolean): void {
+  const { context, person, hasLeftovers } = step;
   if (hasLeftovers === undefined) return;
   const hasTraces = isDone && leavesTraces(tx.target(), readAuthor(tx.rows, context, person));
   if (hasLeftovers || hasTraces) tx.add({ writes: leftoversWrites(tx.rows, context, person) });
@@ -124,10 +167,8 @@ function progress(isDone: boolean): Reply {
 function forgetPerson(tx: Transaction, person: string): void {
   const { context } = tx;
   const author = readAuthor(tx.rows, context, person);
-  for (const draft of listDrafts(tx.rows, context).open) {
-    if (author?.drafts.includes(draft))
-      tx.run({ type: 'draft_end', context, draft, reason: 'deleted' });
-  }
+  const hers = listDrafts(tx.rows, context).open.filter((id) => author?.drafts.includes(id));
+  endDrafts(tx, hers);
   tx.add({ writes: authorRemoval(tx.rows, context, person) });
   removeUserId(tx, person);
   removeAsker(tx, person);

@@ -21,9 +21,9 @@ import {
 import { afterMetadata, mayGetOwner, ownershipOf } from '../../records/people/ownership.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
 import type { Rows, Write } from '../../records/tables.ts';
-import { addedRows, after, drafterOf, draftOf, hadQuestion, isAuthored } from './change.ts';
+import { addedQuestions, after, draftOf, hadQuestion, isAuthored } from './change.ts';
 import { ownershipChange, senderOf, writersOf, type Applied, type Change } from './change.ts';
-import { firstSpeakerAfter } from './first-speaker.ts';
+import { firstSpeakerAfter, lastAskerOf } from './earlier-rules.ts';
 import { ownerAfter } from './owner.ts';
 
 /** Above all versions. */
@@ -90,7 +90,8 @@ function recordOwnerAndAuthors(change: Change): Outcome {
   const { stored, command, outcome, config, format } = change;
   const earlier = earlierOwnership(change);
   const named = withMetadata(change, earlier);
-  const writers = writersOf(change, named);
+  const drafter = drafterOf(change);
+  const writers = [...writersOf(change, named), ...(drafter === '' ? [] : [drafter])];
   const decided = hasRule(format, 'roomOwners')
     ? ownerAfter(change, named)
     : firstSpeakerAfter(change, named, writers);
@@ -107,6 +108,15 @@ function recordOwnerAndAuthors(change: Change): Outcome {
   const indexed = withAdded(isJoined ? { ...outcome, header: change.header } : outcome, writes);
   const isStored = ownership === earlier && config.ownership !== undefined;
   return isStored ? indexed : storeOwnership({ ...change, outcome: indexed }, ownership);
+}
+
+/** The person whose draft the command opens, or ''. For nameless ones see unfinished-answers.ts. */
+function drafterOf(change: Change): string {
+  if (draftOf(change.command) === null) return '';
+  const sender = senderOf(change);
+  return sender !== '' || hasRule(change.format, 'draftsOfAllAskers')
+    ? sender
+    : lastAskerOf(change);
 }
 
 function earlierOwnership({ command, configBefore, config }: Change): Ownership {
@@ -203,7 +213,7 @@ function noteAuthors(
 
 /** The person who asks first in the context by this command, or ''. */
 function firstAskerOf(change: Change, earlier: Ownership): string {
-  const question = addedRows(change).find((row) => row.beginsTurn && row.author !== '');
+  const question = addedQuestions(change).find(({ author }) => author !== '');
   if (question === undefined) return '';
   return mayGetOwner(earlier) || !hadQuestion(change) ? personOf(question, earlier) : '';
 }

@@ -1,10 +1,10 @@
 /** Who owns a context after a write, and whom its bill names. The cases are in records/people/ownership.ts. */
+import { responds } from '../../../messages/turns.ts';
 import { isVisible } from '../../records/context-record.ts';
-import { RoleKind } from '../../records/message.ts';
-import { isOfModelOrTool } from '../../records/people/answers.ts';
 import { billedIn, mayGetOwner, ownedBy, personOf } from '../../records/people/ownership.ts';
 import type { Ownership } from '../../records/people/ownership.ts';
-import { addedRows, draftOf, hadQuestion, senderOf, type Change } from './change.ts';
+import { addedQuestions, addedRows, draftOf, hadQuestion, kindIn } from './change.ts';
+import { senderOf, type Change } from './change.ts';
 
 /** `before`: with the `user_id` that the command sets. Returns that object if nothing changes. */
 export function ownerAfter(change: Change, before: Ownership): Ownership {
@@ -39,7 +39,7 @@ function keepsOwner(change: Change, ownership: Ownership): boolean {
   // The chat of another visitor may have had the same history so far.
   if (basis === 'history')
     return !isVisible(headerBefore) || header.lastSeq === headerBefore.lastSeq;
-  return !addsPost(change);
+  return !addsNamelessWords(change);
 }
 
 /** The people who write by this command. An edit or a rewind may store others' messages again. */
@@ -62,11 +62,11 @@ function hadMessages({ headerBefore }: Change): boolean {
   return headerBefore !== undefined && headerBefore.lastSeq > headerBefore.leadingSeq;
 }
 
-/** A post names nobody, and is neither a system prompt nor an answer. A greeting is one. */
-function addsPost(change: Change): boolean {
-  const rows = addedRows(change).filter(({ roleKind }) => roleKind !== RoleKind.system);
+/** A nameless question or post is somebody else's. So is a greeting, which answers nobody. */
+function addsNamelessWords(change: Change): boolean {
+  const rows = addedRows(change).filter((row) => kindIn(change, row) !== 'prompt');
   if (rows[0]?.author === '' && !hadMessages(change)) return true;
-  return rows.some((row) => row.author === '' && !isOfModelOrTool(row));
+  return rows.some((row) => row.author === '' && !responds(kindIn(change, row)));
 }
 
 function withoutOwner(change: Change, before: Ownership): Ownership {
@@ -79,8 +79,7 @@ function withoutOwner(change: Change, before: Ownership): Ownership {
 
 /** '' stands for a question that names nobody. */
 function askersOf(change: Change, ownership: Ownership): string[] {
-  const questions = addedRows(change).filter(({ beginsTurn }) => beginsTurn);
-  const askers = questions.map((row) => personOf(row, ownership));
+  const askers = addedQuestions(change).map((row) => personOf(row, ownership));
   const isCall = change.command.type === 'call_begin' || change.command.type === 'model_call';
   return isCall && senderOf(change) !== '' ? [...askers, senderOf(change)] : askers;
 }

@@ -10,7 +10,8 @@
  *   less than `released`      something that left the nodes   an operator decides
  */
 import { list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../../base/codec.ts';
-import type { ValueOf } from '../../../base/codec.ts';
+import { withOptional, type ValueOf } from '../../../base/codec.ts';
+import { KEEPS } from '../erasures.ts';
 import type { Rows, Write } from '../tables.ts';
 
 /** The Raft term of the leader that wrote, and the number of its transaction. */
@@ -36,13 +37,15 @@ export function laterOf(a: GroupPosition, b: GroupPosition): GroupPosition {
  *   id         the row that reserves the id of a purged context
  *   words      requests a rebuild of the search index, which keeps deleted words
  */
-export const ARCHIVE_ERASURE = record({
+const BASE_ERASURE = record({
   kind: oneOf('context', 'messages', 'calls', 'images', 'id', 'words'),
   context: STRING,
   incarnation: UINT,
   from: UINT,
   upto: UINT,
 });
+/** `keeps`: of erased messages. Needs TURN_FORMAT. */
+export const ARCHIVE_ERASURE = withOptional(BASE_ERASURE, 'keeps', KEEPS);
 export interface ArchiveErasure extends ValueOf<typeof ARCHIVE_ERASURE> {}
 
 export function archiveErasure(

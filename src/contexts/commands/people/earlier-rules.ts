@@ -1,10 +1,21 @@
-/** The rule that owner.ts replaces from ROOM_FORMAT on. Commands of earlier formats still follow it. */
+/**
+ * Rules that later formats have replaced (records/format-rules.ts). Commands of earlier formats must
+ * still get the same rows, so nothing here may change. Skip this file to learn today's behaviour.
+ */
+import { equalBytes, textOf } from '../../../base/codec.ts';
+import { parseOr } from '../../../base/json.ts';
+import { seqsOf } from '../../../base/seq-ranges.ts';
 import { isVisible } from '../../records/context-record.ts';
-import { decodeMessageRow } from '../../records/message.ts';
+import { decodeMessageRow, type NewMessage } from '../../records/message.ts';
 import { mayGetOwner, namesIn, ownedBy, type Ownership } from '../../records/people/ownership.ts';
+import { personOf, UNOWNED } from '../../records/people/ownership.ts';
+import { Removals } from '../../records/past-messages.ts';
 import { hadQuestion, senderOf, type Change } from './change.ts';
 
-/** The first speaker owns a context until another person writes. */
+/** The newest messages, which are searched for the question of a draft. */
+const STEPS_MAX = 64;
+
+/** Before `roomOwners`, the first speaker owns a context until another person writes. */
 export function firstSpeakerAfter(
   change: Change,
   before: Ownership,
@@ -46,4 +57,33 @@ function opensWithoutName({ outcome }: Change): boolean {
     if (row?.beginsTurn === true) return row.author === '';
   }
   return false;
+}
+
+/** Before `draftsOfAllAskers`, a nameless draft is that of the last asker alone. '' for none. */
+export function lastAskerOf({ stored, command, header, config }: Change): string {
+  const { context, type } = command;
+  const { ownership = UNOWNED } = config;
+  if (type !== 'draft_open' || !ownership.hasAuthors) return '';
+  const newest = new Removals(stored, context).lastCurrent(header.lastSeq + 1, STEPS_MAX);
+  for (const seq of seqsOf(newest).toReversed()) {
+    const row = decodeMessageRow(stored.get('message', context, seq));
+    if (row?.beginsTurn === true) return personOf(row, ownership);
+  }
+  return '';
+}
+
+/** Before `sameAsJson`, a rewind finds the original of a message by its bytes. */
+export function bytesKey({ roleText, partsText }: NewMessage): string {
+  return textOf(roleText) + textOf(partsText);
+}
+
+/** Before `sameAsJson`, a draft's question is unchanged only if its keys have kept their order. */
+export function isSameInOrder(a: NewMessage, b: NewMessage): boolean {
+  if (!equalBytes(a.roleText, b.roleText)) return false;
+  return equalBytes(a.partsText, b.partsText) || respelt(a.partsText) === respelt(b.partsText);
+}
+
+function respelt(json: Uint8Array): string {
+  const text = textOf(json);
+  return JSON.stringify(parseOr(text, text));
 }

@@ -1,0 +1,43 @@
+/**
+ * Decides what erased messages keep. An answer stays its askers' after a moderator has erased their
+ * questions, so the scan of a later erasure must still see the turns (src/messages/turns.ts):
+ *
+ *   erased by                         each message keeps   a question also keeps
+ *   its removal, or a rewind          its kind             its author, until she is erased
+ *   the erasure of its person         its kind             nothing
+ *   a `clear`, or an earlier release  nothing              nothing
+ *
+ * The command only notes that in its list of erasures. The leader and the archiver then replace the
+ * rows (src/jobs/message-erasure.ts, archiver/erasures.ts).
+ */
+import type { Command } from '../../records/commands.ts';
+import { decodeErasures, encodeErasures, erasuresOf, type Keeps } from '../../records/erasures.ts';
+import { hasRule } from '../../records/format-rules.ts';
+import type { Outcome } from '../../records/outcome.ts';
+import type { Rows, Write } from '../../records/tables.ts';
+import type { Applied } from './change.ts';
+
+const KEPT_BY: Partial<Record<Command['type'], Keeps>> = {
+  edit: 'author',
+  append: 'author',
+  draft_finish: 'author',
+  erase_author: 'kind',
+};
+
+export function withOutlines(stored: Rows, { command, outcome, format }: Applied): Outcome {
+  const keeps = KEPT_BY[command.type];
+  if (keeps === undefined || !hasRule(format, 'erasedOutlines')) return outcome;
+  if (!outcome.writes.some(isListing)) return outcome;
+  const earlierCount = erasuresOf(stored, command.context).length;
+  const noted = (write: Write): Write => {
+    const erasures = decodeErasures(write.value ?? undefined) ?? [];
+    const added = erasures.slice(earlierCount).map((erasure) => ({ ...erasure, keeps }));
+    return { ...write, value: encodeErasures([...erasures.slice(0, earlierCount), ...added]) };
+  };
+  const writes = outcome.writes.map((write) => (isListing(write) ? noted(write) : write));
+  return { ...outcome, writes };
+}
+
+function isListing({ table }: Write): boolean {
+  return table === 'purging';
+}

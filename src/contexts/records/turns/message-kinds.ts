@@ -1,0 +1,71 @@
+/** The kinds of src/messages/turns.ts for stored rows, and what an erased row keeps of them. */
+import { textOf } from '../../../base/codec.ts';
+import { parseOr } from '../../../base/json.ts';
+import { ROLES, type Speaker } from '../../../messages/roles.ts';
+import { asks, kindOf, type Kind } from '../../../messages/turns.ts';
+import type { Keeps } from '../erasures.ts';
+import { PartRole, RoleKind, rowParts, type MessageRow, type Outline } from '../message.ts';
+
+const SPEAKERS: Readonly<Record<RoleKind, Speaker | undefined>> = {
+  [RoleKind.other]: undefined,
+  [RoleKind.system]: 'system',
+  [RoleKind.user]: 'user',
+  [RoleKind.assistant]: 'assistant',
+  [RoleKind.tool]: 'tool',
+};
+
+/** Of a row with content. A head has no texts, so its caller must give the `role`. */
+export function kindOfRow(row: MessageRow, role?: string): Kind {
+  const speaker = SPEAKERS[row.roleKind] ?? ROLES.get(role ?? roleOf(row));
+  const hasResults = row.linkCount > 0;
+  if (speaker === 'user')
+    return kindOf({
+      speaker,
+      hasOpenCalls: row.calls,
+      hasResults,
+      hasOnlyResults: !row.beginsTurn,
+    });
+  if (!hasResults)
+    return kindOf({ speaker, hasOpenCalls: row.calls, hasResults, hasOnlyResults: false });
+
+  const parts = rowParts(row);
+  const results = parts.filter((part) => part.role === PartRole.result);
+  const answered = new Set(results.map(({ callId }) => callId));
+  const hasOpenCalls = parts.some(
+    (part) => part.role === PartRole.call && !answered.has(part.callId),
+  );
+  const hasOnlyResults = results.length === parts.length;
+  return kindOf({ speaker, hasOpenCalls, hasResults, hasOnlyResults });
+}
+
+function roleOf({ bytes, roleStart, roleEnd }: MessageRow): string {
+  return String(parseOr(textOf(bytes.subarray(roleStart, roleEnd)), ''));
+}
+
+/** Also for a head. An erased message is no question in a window. */
+export function isQuestion(row: MessageRow): boolean {
+  return row.roleKind === RoleKind.user && kindOfRow(row) === 'question';
+}
+
+/** Null for a row that was erased without an outline. */
+export function knownKindOf(row: MessageRow, role?: string): Kind | null {
+  return row.isErased === true ? (row.outline?.kind ?? null) : kindOfRow(row, role);
+}
+
+/** The outline of a row after an erasure, which may not be its first. `role`: as in `kindOfRow`. */
+export function outlineOf(
+  row: MessageRow,
+  keeps: Keeps | undefined,
+  role?: string,
+): Outline | undefined {
+  const kind = knownKindOf(row, role);
+  if (kind === null || keeps === undefined) return undefined;
+  const author = row.outline?.author ?? row.author;
+  return { kind, author: keeps === 'author' && asks(kind, author) ? author : '' };
+}
+
+/** Whether such an erasure has still to replace the row. */
+export function needsErasing(row: MessageRow, keeps: Keeps | undefined): boolean {
+  if (row.isErased !== true) return true;
+  return keeps === 'kind' && (row.outline?.author ?? '') !== '';
+}

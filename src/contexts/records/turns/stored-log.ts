@@ -1,0 +1,59 @@
+/** The rows of a context as the log in which src/messages/turns.ts finds the askers of a message. */
+import type { Entry, Log } from '../../../messages/turns.ts';
+import { knownKindOf } from './message-kinds.ts';
+import { decodeMessageRow, type MessageRow } from '../message.ts';
+import { formerAt, Removals } from '../past-messages.ts';
+import type { Rows } from '../tables.ts';
+import { personOf, type Ownership } from '../people/ownership.ts';
+
+export interface LogSource {
+  readonly rows: Pick<Rows, 'get'>;
+  readonly context: string;
+  readonly ownership: Ownership;
+}
+
+export class StoredLog implements Log {
+  readonly #source: LogSource;
+  readonly #removals: Removals;
+
+  constructor(source: LogSource) {
+    this.#source = source;
+    this.#removals = new Removals(source.rows, source.context);
+  }
+
+  /** Null if the rows lack it. Those of `apply` lack all that only the archive has. */
+  rowAt(seq: number): MessageRow | null {
+    const { rows, context } = this.#source;
+    return decodeMessageRow(rows.get('message', context, seq));
+  }
+
+  at(seq: number): Entry | null {
+    const row = this.rowAt(seq);
+    return row && this.entryOf(seq, row);
+  }
+
+  /** The author is that of the first content, because an edit by 0.3.0 has its editor's name. */
+  entryOf(seq: number, row: MessageRow): Entry | null {
+    const { rows, context, ownership } = this.#source;
+    const kind = knownKindOf(row);
+    if (kind === null) return null;
+    const first = row.edit === undefined ? row : (formerAt(rows, context, seq, 0) ?? row);
+    return { seq, version: row.version, kind, author: personOf(first, ownership) };
+  }
+
+  /** The people whom any of the message's contents names. */
+  namesOf(seq: number, row: MessageRow): string[] {
+    const { rows, context, ownership } = this.#source;
+    const numbers = Array.from({ length: row.edit?.count ?? 0 }, (_, number) => number);
+    const formers = numbers.flatMap((number) => formerAt(rows, context, seq, number) ?? []);
+    return [...formers, row].map((content) => personOf(content, ownership));
+  }
+
+  isCurrentAt(seq: number, version: number): boolean {
+    return this.#removals.isCurrentAt(seq, version);
+  }
+
+  currentBefore(seq: number, version: number): number {
+    return this.#removals.lastCurrent(seq, 1, version)[0] ?? 0;
+  }
+}
