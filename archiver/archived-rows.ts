@@ -3,7 +3,7 @@
  * binary head of the row: row = head + the body's texts.
  */
 import { holds } from '../src/base/seq-ranges.ts';
-import { decodeMessageHead, decodeMessageRow, erasedRow, erasedSeqs, messageTextLengths, outlineOf, type MessageRow, type Rows } from '../src/contexts/records/index.ts';
+import { decodeMessageHead, decodeMessageRow, erasedRow, erasedSeqs, messageTextLengths, skeletonOf, type MessageRow, type Rows } from '../src/contexts/records/index.ts';
 
 /** A message as reads get it back from the archive. */
 export interface ArchivedMessage {
@@ -92,7 +92,7 @@ export function withoutErased(node: { rowsOf(context: string): Rows; renderMessa
     const head = holds(erased, message.seq) ? decodeMessageHead(message.rowHead) : null;
     if (head === null || head.isErased === true) return message;
     // Her erasure must find her question, also before the archive has erased it.
-    const outline = outlineOf(decodeMessageRow(joinRow(message)) ?? head, 'author');
-    return splitRow(message.seq, erasedRow(head, outline), node.renderMessage);
+    const skeleton = skeletonOf(decodeMessageRow(joinRow(message)) ?? head, 'author');
+    return splitRow(message.seq, erasedRow(head, skeleton), node.renderMessage);
   });
 }

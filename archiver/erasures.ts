@@ -3,7 +3,7 @@ import {
   decodeMessageHead,
   erasedRow,
   needsErasing,
-  outlineOf,
+  skeletonOf,
   type ArchiveErasure,
   type MessageRow,
 } from '../src/contexts/records/index.ts';
@@ -117,7 +117,7 @@ async function eraseMessages(
       const head = decodeMessageHead(rowHead);
       if (head === null) throw new Error(`archived message ${seq} has an invalid row head`);
       if (!hasContent && !needsErasing(head, keeps)) return [];
-      return splitRow(seq, erasedRow(head, outlineOf(head, keeps, role)), render);
+      return splitRow(seq, erasedRow(head, skeletonOf(head, keeps, role)), render);
     });
     if (messages.length === 0) continue;
     const columns = columnsOf(messages);

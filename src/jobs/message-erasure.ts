@@ -3,7 +3,7 @@
  * Erasure (erasure.ts) starts it, and then cleans the files of all replicas.
  */
 import type { GroupId } from '../../raft/types.ts';
-import { decodeErasures, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, needsErasing, PURGE_STEP_ROWS_MAX, outlineOf, replacementKey, type CommandOf, type ErasedRange, type Keeps, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeErasures, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, needsErasing, PURGE_STEP_ROWS_MAX, skeletonOf, replacementKey, type CommandOf, type ErasedRange, type Keeps, type RowKey, type Table } from '../contexts/index.ts';
 import { headerOf, keyPages, type Storage } from '../storage/index.ts';
 import { JOBS, slices } from '../base/time-slices.ts';
 
@@ -73,7 +73,7 @@ class MessageErasure {
       if (row === null || !needsErasing(row, keeps)) return;
       // First, because after an interruption nothing else tells the calls.
       for (const call of callIdsOf(row)) await this.addCall(call);
-      await this.add(table, key, table === 'replacement' ? NO_VALUE : erasedRow(row, outlineOf(row, keeps)));
+      await this.add(table, key, table === 'replacement' ? NO_VALUE : erasedRow(row, skeletonOf(row, keeps)));
     });
   }
 

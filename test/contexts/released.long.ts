@@ -15,6 +15,7 @@ import {
   projected,
   type Projection,
 } from '../support/contexts-fixture.ts';
+import { anyRoomCommand } from './models/room-commands.ts';
 import { anyUsage, commands } from './models/windows.ts';
 
 const STAMP_MS = 1_700_000_000_000;
@@ -91,6 +92,26 @@ for (const format of [5, 6, 7, 8, 9, 10] as const) {
       }
     });
     fc.assert(property, { numRuns: 100 });
+  });
+}
+
+for (const format of [9, 10] as const) {
+  const release = RELEASES[format];
+  it(`notes the people of a room in format ${format} as ${release} does`, async () => {
+    const folder = checkOutRelease(['src'], release);
+    const released: typeof today = await import(`${folder}/src/contexts/index.ts`);
+    const steps = fc.array(anyRoomCommand, { size: 'max', maxLength: 40 });
+    const property = fc.property(steps, (all) => {
+      const rows = Object.assign(new MemoryRows(), { format });
+      for (const aim of all) {
+        const command = aim(rows.header('c')?.version ?? 0);
+        const expected = released.apply(rows, STAMP_MS, command, format);
+        const writes = plainWrites(expected);
+        const outcome = rows.run(command, STAMP_MS);
+        assert.deepEqual([outcome.reply, plainWrites(outcome)], [expected.reply, writes]);
+      }
+    });
+    fc.assert(property, { numRuns: 1000 });
   });
 }
 

@@ -11,6 +11,7 @@ import { edit, patch, rewind, withId } from './models/edits.ts';
 const asks = (words: string) => message('user', [text(words)]);
 const QUESTION = withId('q', asks('Bergen?'));
 const EDITED = withId('q', asks('Kiel?'));
+const REORDERED = withId('q', message('user', [{ text: 'Bergen?', type: 'text' }]));
 const CHAT = [system(), asks('Hello'), assistant(), QUESTION];
 const LOOP = [QUESTION, assistant(call('1')), tool('1'), assistant(call('2')), tool('2')];
 const ROOM = ['ada', 'bob'].map((author) => ({ ...asks('Hello'), author }));
@@ -33,10 +34,13 @@ const WITHDRAWALS: Cases = {
   "an edit of a tool loop's task": [LOOP, edit(1, EDITED)],
   'a rewind of an unanswered result': [LOOP, rewind(1)],
   'an edit of a question that has moved': [CHAT, INSERTION, edit(6, EDITED)],
+  'a rewind to equal words with another id': [CHAT, rewind(3, [withId('r', asks('Bergen?'))])],
   'a rewind to equal words': [[asks('Yes'), assistant(), asks('Yes')], rewind(0, [asks('Yes')])],
 };
 
 const HARMLESS: Cases = {
+  'another order of keys': [CHAT, edit(4, REORDERED)],
+  'an insertion that changes the order of keys': [CHAT, rewind(3, [assistant(), REORDERED])],
   'a vote': [CHAT, patch(4, '{"vote":1}')],
   'new metadata': [CHAT, edit(4, { ...QUESTION, metadataText: Buffer.from('{"a":1}') })],
   'a new count of tokens': [CHAT, edit(4, { ...QUESTION, tokens: 99, tokensGiven: true })],

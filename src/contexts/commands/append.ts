@@ -18,7 +18,7 @@ import { eraseReplacements } from './erase-replacements.ts';
 import { editAt } from '../records/window-history.ts';
 import { isOfModel } from '../window/floor.ts';
 import { originalsOf } from './people/original-authors.ts';
-import { copiesWrite, type Copy } from '../records/copies.ts';
+import { copiesWrite, type Copy } from '../records/turns/copies.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { findLargeTexts } from '../records/large-texts.ts';

@@ -24,7 +24,7 @@ import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
 import { withPeople } from './people/note-people.ts';
 import { forgetDepartures, withDepartures } from './people/note-departures.ts';
-import { withOutlines } from './people/remains.ts';
+import { withSkeletons } from './people/skeletons.ts';
 import { withLateAnswer } from './people/unfinished-answers.ts';
 import { callerIn } from '../records/people/callers.ts';
 import { isFenced, setFence } from '../records/people/erasure-fences.ts';
@@ -51,7 +51,7 @@ import { withWrites } from '../window/window-items.ts';
 
 const CONTEXT_UNITS_MAX = 256;
 /** Each adds what a command means for the people in its context. */
-const FOLLOW_UPS = [withOutlines, withPeople, withLateAnswer, withDepartures];
+const FOLLOW_UPS = [withSkeletons, withPeople, withLateAnswer, withDepartures];
 
 /**
  * Applies `command`. `stampMs` is the cluster's time when it was proposed, in milliseconds since the epoch; a context's time

@@ -17,7 +17,7 @@ import { messageRoom, usedTokens, type CallResult, type Usage } from '../records
 import { removalOf, rewindOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
-import { copiesWrite } from '../records/copies.ts';
+import { copiesWrite } from '../records/turns/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { ledgerWrites } from '../records/calls/ledger.ts';

@@ -12,7 +12,7 @@ import { unmarkWrites } from '../records/answer-marks.ts';
 import { hasLeft } from '../records/archive/cold.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
 import { hasRule } from '../records/format-rules.ts';
-import { copiesOf } from '../records/copies.ts';
+import { copiesOf } from '../records/turns/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
 import { appLedgerOf, ledgerWrites } from '../records/calls/ledger.ts';
 import { CALL_ROW } from '../records/calls/model-calls.ts';

@@ -4,7 +4,7 @@
  * Needs CALL_FORMAT.
  */
 import { hasRule } from '../records/format-rules.ts';
-import { copiesOf } from '../records/copies.ts';
+import { copiesOf } from '../records/turns/copies.ts';
 import { RoleKind } from '../records/message.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import { encodeErasures, erasuresOf } from '../records/erasures.ts';

@@ -4,7 +4,7 @@ import { minus, rangesOf, union, type SeqRanges } from '../../base/seq-ranges.ts
 import { withBranches, withoutBranches } from '../records/branches.ts';
 import type { TurnChanges } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
-import { copiesOf } from '../records/copies.ts';
+import { copiesOf } from '../records/turns/copies.ts';
 import { decodeMessageRow } from '../records/message.ts';
 import { Removals } from '../records/past-messages.ts';
 import { isOfModel } from '../window/floor.ts';

@@ -23,7 +23,7 @@ const RANGE = record({
 });
 /** `person`: the hash of the person whose erasure waits for this one. Needs POSITION_FORMAT. */
 const PERSONS_RANGE = withOptional(RANGE, 'person', UINT);
-/** The outline of erased messages (commands/people/remains.ts). `author` includes the kind. */
+/** The skeleton of erased messages (commands/people/skeletons.ts). `author` includes the kind. */
 export const KEEPS = oneOf('kind', 'author');
 export type Keeps = ValueOf<typeof KEEPS>;
 /** `keeps`: needs TURN_FORMAT. */

@@ -97,8 +97,8 @@ const FIRST_FORMAT = {
   allCopiesKeepAuthors: TURN_FORMAT,
   /** A nameless draft belongs to all its askers (commands/people/unfinished-answers.ts). */
   draftsOfAllAskers: TURN_FORMAT,
-  /** An erased message keeps its kind, and a question its author (commands/people/remains.ts). */
-  erasedOutlines: TURN_FORMAT,
+  /** An erased message keeps its kind, and a question its author (commands/people/skeletons.ts). */
+  skeletons: TURN_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

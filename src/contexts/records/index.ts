@@ -31,7 +31,7 @@ export * from './default-settings.ts';
 export * from './draft-rows.ts';
 export * from './format-rules.ts';
 export * from './message.ts';
-export { isQuestion, needsErasing, outlineOf } from './turns/message-kinds.ts';
+export { isQuestion, needsErasing, skeletonOf } from './turns/message-kinds.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';
 export { MessageIds, seqOfId } from './message-ids.ts';
 export {

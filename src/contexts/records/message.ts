@@ -227,12 +227,12 @@ export interface StoredWith {
   readonly edit?: Edit;
   /** The content was erased. */
   readonly isErased?: boolean;
-  /** Of an erased message (commands/people/remains.ts). Needs TURN_FORMAT. */
-  readonly outline?: Outline | undefined;
+  /** Of an erased message (commands/people/skeletons.ts). Needs TURN_FORMAT. */
+  readonly skeleton?: Skeleton | undefined;
 }
 
 /** The place of an erased message in its turn. Clients never see it. */
-export interface Outline {
+export interface Skeleton {
   readonly kind: Kind;
   /** '': none. */
   readonly author: string;
@@ -284,9 +284,9 @@ const FORMAT = 1;
 const FORMAT_TWO_TIMES = 2;
 /** Added to either format if an author follows the times. */
 const WITH_AUTHOR = 4;
-/** Added if an outline follows instead. */
-const WITH_OUTLINE = 8;
-const OUTLINE: Codec<Outline> = record({ kind: oneOf(...TURN_KINDS), author: STRING });
+/** Added if a skeleton follows instead. */
+const WITH_SKELETON = 8;
+const SKELETON: Codec<Skeleton> = record({ kind: oneOf(...TURN_KINDS), author: STRING });
 const TOKENS_GIVEN = 8;
 const BEGINS_TURN = 16;
 const CALLS = 32;
@@ -299,14 +299,14 @@ export function encodeMessageRow(message: NewMessage, stored: StoredWith): Uint8
   const texts = [message.roleText, message.idText, message.partsText, message.metadataText];
   const writer = new Writer(texts.reduce((sum, text) => sum + text.length, 64 + author.length + parts.length * 24 + stored.links.length * 16));
   const { stampMs, writtenMs = stampMs } = stored;
-  writer.byte((stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES) | (author === '' ? 0 : WITH_AUTHOR) | (stored.outline === undefined ? 0 : WITH_OUTLINE));
+  writer.byte((stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES) | (author === '' ? 0 : WITH_AUTHOR) | (stored.skeleton === undefined ? 0 : WITH_SKELETON));
   const calls = parts.some(({ role }) => role === PartRole.call);
   writer.byte(roleKind | (tokensGiven ? TOKENS_GIVEN : 0) | (beginsTurn(roleKind, parts) ? BEGINS_TURN : 0) | (calls ? CALLS : 0) | (stored.edit === undefined ? 0 : EDITED) | (stored.isErased === true ? ERASED : 0));
   writer.uint(stored.version);
   writer.uint(writtenMs);
   if (stampMs !== writtenMs) writer.double(stampMs);
   if (author !== '') writer.string(author);
-  if (stored.outline !== undefined) OUTLINE.write(writer, stored.outline);
+  if (stored.skeleton !== undefined) SKELETON.write(writer, stored.skeleton);
   writer.uint(message.tokens);
   writer.uint(stored.windowTokens);
   writer.uint(stored.windowCount);
@@ -348,13 +348,13 @@ export function decodeMessageHead(head: Uint8Array): MessageRow | null {
 
 function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const reader = new Reader(bytes);
-  const format = reader.byte() & ~(WITH_AUTHOR | WITH_OUTLINE);
+  const format = reader.byte() & ~(WITH_AUTHOR | WITH_SKELETON);
   const flags = reader.byte();
   const version = reader.uint();
   const writtenMs = reader.uint();
   const stampMs = format === FORMAT_TWO_TIMES ? reader.double() : writtenMs;
   const author = hasAuthor(bytes) ? reader.string() : '';
-  const outline = ((bytes[0] ?? 0) & WITH_OUTLINE) === 0 ? undefined : OUTLINE.read(reader);
+  const skeleton = ((bytes[0] ?? 0) & WITH_SKELETON) === 0 ? undefined : SKELETON.read(reader);
   const tokens = reader.uint();
   const windowTokens = reader.uint();
   const windowCount = reader.uint();
@@ -388,7 +388,7 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
     windowTokens,
     windowCount,
     ...edit,
-    ...((flags & ERASED) === 0 ? {} : { isErased: true, ...(outline && { outline }) }),
+    ...((flags & ERASED) === 0 ? {} : { isErased: true, ...(skeleton && { skeleton }) }),
     linkCount,
     linksStart,
     partTableStart,
@@ -463,7 +463,7 @@ export function readPlace(reader: Reader): [part: number, place: Place] {
 export const NO_CONTENT = { roleText: new Uint8Array([0x22, 0x22]), partsText: new Uint8Array([0x5b, 0x5d]), metadataText: new Uint8Array([0x7b, 0x7d]), idText: new Uint8Array(), parts: [] };
 
 /** The row without content. */
-export function erasedRow(message: MessageRow, outline?: Outline): Uint8Array {
+export function erasedRow(message: MessageRow, skeleton?: Skeleton): Uint8Array {
   const { tokens, tokensGiven } = message;
-  return encodeMessageRow({ ...NO_CONTENT, roleKind: RoleKind.other, tokens, tokensGiven }, { ...message, links: rowLinks(message), isErased: true, outline });
+  return encodeMessageRow({ ...NO_CONTENT, roleKind: RoleKind.other, tokens, tokensGiven }, { ...message, links: rowLinks(message), isErased: true, skeleton });
 }

@@ -96,7 +96,7 @@ export function hadQuestion(change: Change): boolean {
     const row = decodeMessageRow(stored.get('message', command.context, seq));
     if (row === null || kindIn(change, row) === 'question') return true;
     const kind = knownKindOf(row) ?? 'question';
-    if (kind === 'question' && hasRule(format, 'erasedOutlines')) return true;
+    if (kind === 'question' && hasRule(format, 'skeletons')) return true;
   }
   return false;
 }

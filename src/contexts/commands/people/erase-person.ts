@@ -131,9 +131,9 @@ function withUnreadMessages({ rows, context, header, config }: Target, step: Ste
   return { ...step, seqs: all, ...(hasLeftovers && { hasLeftovers }) };
 }
 
-/** A question that a moderator has erased still has her id (remains.ts), so it is erased again. */
+/** A question that a moderator has erased still has her id (skeletons.ts), so it is erased again. */
 function isErasedAlready({ rows, stored, context }: Transaction, seq: number, format: number) {
-  if (!hasRule(format, 'erasedOutlines')) return holds(erasedSeqs(rows, context), seq);
+  if (!hasRule(format, 'skeletons')) return holds(erasedSeqs(rows, context), seq);
   const earlierCount = erasuresOf(stored, context).length;
   return erasuresOf(rows, context).some(({ fromSeq, endSeq, keeps }, index) => {
     const dropsAuthor = keeps === 'kind' || index >= earlierCount;

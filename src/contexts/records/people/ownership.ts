@@ -159,7 +159,7 @@ export function ownedBy(ownership: Ownership, owner: string, basis: Ownership['b
 /** The person whose message it is now; '' if its request named none. */
 export function personOf(row: MessageRow, { merges }: Ownership): string {
   const writtenMs = Math.max(row.writtenMs, row.edit?.stampMs ?? 0);
-  const author = row.outline?.author ?? row.author;
+  const author = row.skeleton?.author ?? row.author;
   const merge = merges.find(({ from, atMs }) => from === author && writtenMs <= atMs);
   return merge?.to ?? author;
 }

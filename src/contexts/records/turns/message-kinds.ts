@@ -4,7 +4,7 @@ import { parseOr } from '../../../base/json.ts';
 import { ROLES, type Speaker } from '../../../messages/roles.ts';
 import { asks, kindOf, type Kind } from '../../../messages/turns.ts';
 import type { Keeps } from '../erasures.ts';
-import { PartRole, RoleKind, rowParts, type MessageRow, type Outline } from '../message.ts';
+import { PartRole, RoleKind, rowParts, type MessageRow, type Skeleton } from '../message.ts';
 
 const SPEAKERS: Readonly<Record<RoleKind, Speaker | undefined>> = {
   [RoleKind.other]: undefined,
@@ -47,25 +47,25 @@ export function isQuestion(row: MessageRow): boolean {
   return row.roleKind === RoleKind.user && kindOfRow(row) === 'question';
 }
 
-/** Null for a row that was erased without an outline. */
+/** Null for a row that was erased without a skeleton. */
 export function knownKindOf(row: MessageRow, role?: string): Kind | null {
-  return row.isErased === true ? (row.outline?.kind ?? null) : kindOfRow(row, role);
+  return row.isErased === true ? (row.skeleton?.kind ?? null) : kindOfRow(row, role);
 }
 
-/** The outline of a row after an erasure, which may not be its first. `role`: as in `kindOfRow`. */
-export function outlineOf(
+/** The skeleton of a row after an erasure, which may not be its first. `role`: as in `kindOfRow`. */
+export function skeletonOf(
   row: MessageRow,
   keeps: Keeps | undefined,
   role?: string,
-): Outline | undefined {
+): Skeleton | undefined {
   const kind = knownKindOf(row, role);
   if (kind === null || keeps === undefined) return undefined;
-  const author = row.outline?.author ?? row.author;
+  const author = row.skeleton?.author ?? row.author;
   return { kind, author: keeps === 'author' && asks(kind, author) ? author : '' };
 }
 
 /** Whether such an erasure has still to replace the row. */
 export function needsErasing(row: MessageRow, keeps: Keeps | undefined): boolean {
   if (row.isErased !== true) return true;
-  return keeps === 'kind' && (row.outline?.author ?? '') !== '';
+  return keeps === 'kind' && (row.skeleton?.author ?? '') !== '';
 }

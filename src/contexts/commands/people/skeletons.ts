@@ -1,6 +1,6 @@
 /**
- * Decides what erased messages keep. An answer stays its askers' after a moderator has erased their
- * questions, so the scan of a later erasure must still see the turns (src/messages/turns.ts):
+ * Decides what an erased message keeps, its skeleton. An answer stays its askers' after a moderator
+ * has erased their questions, so a later erasure must still see the turns (src/messages/turns.ts):
  *
  *   erased by                         each message keeps   a question also keeps
  *   its removal, or a rewind          its kind             its author, until she is erased
@@ -24,9 +24,9 @@ const KEPT_BY: Partial<Record<Command['type'], Keeps>> = {
   erase_author: 'kind',
 };
 
-export function withOutlines(stored: Rows, { command, outcome, format }: Applied): Outcome {
+export function withSkeletons(stored: Rows, { command, outcome, format }: Applied): Outcome {
   const keeps = KEPT_BY[command.type];
-  if (keeps === undefined || !hasRule(format, 'erasedOutlines')) return outcome;
+  if (keeps === undefined || !hasRule(format, 'skeletons')) return outcome;
   if (!outcome.writes.some(isListing)) return outcome;
   const earlierCount = erasuresOf(stored, command.context).length;
   const noted = (write: Write): Write => {

@@ -3,9 +3,9 @@
  * puts a system prompt before the first, stores the later ones again. This row links each copy to
  * its original, so that the erasure of one reaches the other.
  */
-import { list, record, row, UINT } from '../../base/codec.ts';
-import { minus, within, withRange, type SeqRanges } from '../../base/seq-ranges.ts';
-import type { Rows, Write } from './tables.ts';
+import { list, record, row, UINT } from '../../../base/codec.ts';
+import { minus, within, withRange, type SeqRanges } from '../../../base/seq-ranges.ts';
+import type { Rows, Write } from '../tables.ts';
 
 /** `count` messages from `copy` on repeat those from `original` on. */
 const RUNS = row(list(record({ original: UINT, copy: UINT, count: UINT })));
