@@ -386,6 +386,20 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/contexts/rooms.test.ts',
     test: "a backend's channel is not its only speaker's",
   },
+  'erased-question-forgets-author': {
+    source: 'src/contexts/commands/people/skeletons.ts',
+    from: "edit: 'author',",
+    to: "edit: 'kind',",
+    file: 'test/contexts/erasure/answers-to-a-person.test.ts',
+    test: 'of her question, the answer stays hers, and her erasure takes it and her id',
+  },
+  'draft-outlives-asker': {
+    source: 'src/contexts/commands/people/unfinished-answers.ts',
+    from: 'peopleOf(turn).includes(person)',
+    to: 'turn.askers[0] === person',
+    file: 'test/contexts/erasure/answers-to-a-person.test.ts',
+    test: 'without a name ends with the erasure of any of its askers, and of nobody else',
+  },
   'pattern-covers-all': {
     source: 'src/queries/id-scope.ts',
     from: 'patterns.ids.includes(id)',
