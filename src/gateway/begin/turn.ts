@@ -4,6 +4,7 @@ import { ApiError, isErasure, nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { CHECKSUM_KEY_BYTES } from '../../messages/keyed-sums.ts';
+import { asks } from '../../messages/turns.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import { OpenCall, type CallMeter } from '../../models/index.ts';
@@ -17,6 +18,7 @@ import { assertWaiting, type RunningCall } from '../parts.ts';
 import { refusedBytes } from '../plan/budgets.ts';
 import { withReturning } from '../plan/copies.ts';
 import type { WritePlan } from '../plan/log-changes.ts';
+import { kindOfMessage } from '../plan/message-kinds.ts';
 import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { settingsFor } from '../plan/settings.ts';
@@ -160,7 +162,7 @@ export async function beginTurn(
 function earlierAsker({ plan, log }: PlannedTurn): string | undefined {
   if (plan.messages.length > 0) return undefined;
   const kept = log.messages.filter(({ seq }) => seq <= (plan.rewindTo ?? seq));
-  return kept.findLast(({ role }) => role === 'user')?.author;
+  return kept.findLast((message) => asks(kindOfMessage(message), message.author ?? ''))?.author;
 }
 
 function carriedOver({ request, freshCount, omitted }: Receipt): OpenTurn['previous'] {

@@ -4,6 +4,7 @@
  * statistics count the message once.
  */
 import { COPY_FIELD } from '../../contexts/index.ts';
+import { mayShareId, valueKey } from '../../messages/turns.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import { choicesIn } from '../end/receipt.ts';
@@ -70,21 +71,50 @@ export function withReturning(
   return withMatches(copies, { originals: free.toReversed(), added });
 }
 
-/** Equal texts are paired in their order. A message that `known` has is not paired again. */
-function withMatches(
-  known: Copies,
-  { originals, added }: { originals: readonly StoredMessage[]; added: readonly NewMessage[] },
-): Copies {
+interface Candidates {
+  readonly originals: readonly StoredMessage[];
+  readonly added: readonly NewMessage[];
+}
+
+/** Pairs the messages that `known` lacks: first those with equal ids, then those with equal texts. */
+function withMatches(known: Copies, { originals, added }: Candidates): Copies {
   if (originals.length === 0) return known;
+  const byId = new Map(originals.map((original) => [original.id, original]));
+  const paired = new Set(known.map(({ index }) => index));
+  const named = added.flatMap((message, index) => {
+    if (message.id === undefined || paired.has(index)) return [];
+    const original = byId.get(message.id);
+    return original && sharesText(message, original) ? [{ index, seq: original.seq }] : [];
+  });
+  const taken = new Set(named.map(({ seq }) => seq));
+  const others = originals.filter(({ seq }) => !taken.has(seq));
+  return withEqualTexts([...known, ...named], { originals: others, added });
+}
+
+/** Equal texts are paired in their order, unless their messages have different ids. */
+function withEqualTexts(known: Copies, { originals, added }: Candidates): Copies {
   const paired = new Set(known.map(({ index }) => index));
   const sources = [...originals, ...originals.flatMap(otherSpokenChoices)];
   const byKey = Map.groupBy(keysOf(sources).toReversed(), ({ key }) => key);
   const found = keysOf(added).flatMap(({ key, owner: index }) => {
-    const original = paired.has(index) ? undefined : byKey.get(key)?.pop();
-    const seq = sources[original?.owner ?? -1]?.seq;
-    return seq === undefined ? [] : [{ index, seq }];
+    if (paired.has(index)) return [];
+    const queue = byKey.get(key) ?? [];
+    const original = sources[queue.at(-1)?.owner ?? -1];
+    if (original === undefined) return [];
+    if (!mayShareId(idTextOf(original), idTextOf(added[index]))) return [];
+    queue.pop();
+    return [{ index, seq: original.seq }];
   });
   return [...known, ...found].toSorted((a, b) => a.index - b.index);
+}
+
+function sharesText(a: ItemMessage, b: ItemMessage): boolean {
+  const keys = new Set(keysOf([a]).map(({ key }) => key));
+  return keysOf([b]).some(({ key }) => keys.has(key));
+}
+
+function idTextOf(message: ItemMessage | undefined): string {
+  return message?.id ? JSON.stringify(message.id) : '';
 }
 
 /** The receipt of an answer has the words of all its spoken choices, so it is the original of each. */
@@ -94,11 +124,11 @@ function otherSpokenChoices(answer: StoredMessage): StoredMessage[] {
     .map(([, text]) => ({ ...answer, parts: [{ type: 'text', text }] }));
 }
 
-/** Reasoning is no item of a history, so such a message is compared as it is written. */
+/** Reasoning is no item of a history, so such a message is compared by its parts. */
 function keysOf(messages: readonly ItemMessage[]): { key: string; owner: number }[] {
   return messages.flatMap((message, owner) => {
     const keys = itemKeysOf([message]);
-    if (keys.length === 0) return { key: JSON.stringify(message.parts), owner };
+    if (keys.length === 0) return { key: valueKey(message.parts), owner };
     return keys.map((key) => ({ key, owner }));
   });
 }

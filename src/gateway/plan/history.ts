@@ -2,6 +2,10 @@
  * Finds what is new in a request, which may have a conversation's whole history, its last turns, or
  * only the new message. Both sides are compared as OpenAI's plain items, so the log may be in any
  * layout, and a program may drop reasoning or respell arguments.
+ *
+ * That is looser than "the same message" of src/messages/turns.ts, which needs equal role and parts.
+ * An item's key ignores the layout, the id, the contents of files and the spaces around a text.
+ * Stored marks and checksums are made of these keys, so their form must not change.
  */
 import { stringFrom } from '../../base/json.ts';
 import { isLink } from '../../ingest/index.ts';

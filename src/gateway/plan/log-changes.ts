@@ -9,6 +9,7 @@
 import { isDirective } from '../../messages/directives.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { speakerNamed } from '../../messages/roles.ts';
+import { valueKey } from '../../messages/turns.ts';
 import { invalid } from '../../base/validation.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
@@ -237,7 +238,7 @@ function takenChoice(log: LogEnd, messages: readonly ItemMessage[], sent: Items[
 
 /** Counts the first messages of `sent` that are among `stored`. */
 function repeatedCount(stored: readonly ItemMessage[], sent: readonly ItemMessage[]): number {
-  const nameOf = (message: ItemMessage) => itemId(message) ?? JSON.stringify(message.parts);
+  const nameOf = (message: ItemMessage) => itemId(message) ?? valueKey(message.parts);
   const names = new Set(stored.map(nameOf));
   const firstNew = sent.findIndex((message) => !names.has(nameOf(message)));
   return firstNew === -1 ? sent.length : firstNew;
@@ -329,8 +330,7 @@ export function promptEdits(
 ): WritePlan['edits'] {
   return stored.flatMap(({ seq, role, parts }, i) => {
     const message = sent[i] ?? null;
-    const isSame =
-      message?.role === role && JSON.stringify(message.parts) === JSON.stringify(parts);
+    const isSame = message?.role === role && valueKey(message.parts) === valueKey(parts);
     return isSame ? [] : [{ seq, message: message && withSpelling(message) }];
   });
 }

@@ -1,6 +1,8 @@
 /** Recognises a question that is asked again after a failure: a refusal, or an answer that broke off. */
+import { parseExact } from '../../base/exact-json.ts';
 import { fileDigest } from '../../ingest/index.ts';
 import { FILE } from '../../messages/item-keys.ts';
+import { valueKey } from '../../messages/turns.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { receiptOf } from '../end/receipt.ts';
 import { isRefusal } from '../protocols/openai.ts';
@@ -44,7 +46,8 @@ function itemsWithFiles(messages: readonly ItemMessage[]): Item[] {
 
 /** The same for a message with large files as for one with the log's links to them. */
 function contentOf(message: ItemMessage | undefined): string {
-  return JSON.stringify(message?.parts ?? [], (_, value: unknown) =>
+  const json = JSON.stringify(message?.parts ?? [], (_, value: unknown) =>
     typeof value === 'string' ? (fileDigest(value) ?? value) : value,
   );
+  return valueKey(parseExact(json));
 }

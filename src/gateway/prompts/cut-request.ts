@@ -15,6 +15,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isReference, isSystem, promptOf } from '../plan/log-changes.ts';
+import { kindOfMessage } from '../plan/message-kinds.ts';
 
 /** The first messages' share of the budget. It is below the window's quarter, because bytes only estimate tokens. */
 const OPENING_SHARE = 0.2;
@@ -162,9 +163,8 @@ export function hasResults(message: ItemMessage): boolean {
   return !isAnswer(message) && itemsOf([message]).some(({ callId }) => callId !== undefined);
 }
 
-/** Results may have the user's role, and stay with their calls. */
 export function isQuestion(message: ItemMessage): boolean {
-  return speakerNamed(message.role) === 'user' && !hasResults(message);
+  return kindOfMessage(message) === 'question';
 }
 
 function isText({ text }: JsonObject): boolean {

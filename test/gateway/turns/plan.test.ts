@@ -325,7 +325,8 @@ const TABLE: readonly [
     WHOLE,
   ],
   ['another history that is one answer', 'Q1 A1', 'A9', 'rewind to 0, | A9 (whole)'],
-  ['an open question with a file', 'Q1 A1 F1', 'Q1 A1 F2', 'rewind to 2, | F2=3 (whole)'],
+  ['an open question with a file', 'Q1 A1 F1', 'Q1 A1 F2', 'rewind to 2, | F2 (whole)'],
+  ['the same with its id', 'Q1 A1 F1', 'Q1 A1 F1', 'rewind to 2, | F1=3 (whole)'],
   ['an answered question with a file', 'F1 A1', 'F1 A1 Q2', '| Q2 (whole)'],
   ['a history without the reasoning that ends the log', 'Q1 A1 T1', 'Q1 A1 Q2', '| Q2 (whole)'],
   ['a history with that reasoning, and more', 'Q1 A1 T1', 'Q1 A1 T1 T2 Q2', '| T2 Q2 (whole)'],
@@ -397,6 +398,42 @@ test('a system prompt with the same words in another role replaces the stored on
   const message = { ...messageOf('S'), role: 'developer' };
   const { edits } = writeOf(logOf('S Q1'), requestOf('', { messages: [message, messageOf('Q1')] }));
   assert.deepEqual(edits, [{ seq: 1, message }]);
+});
+
+test('the order of keys makes no other system prompt, reasoning or file', () => {
+  const picture = { type: 'input_image', image_url: 'https://example.com/a.png' };
+  const withParts = (role: string, part: object) => ({ role, parts: [{ ...part }] });
+  const reversed = (part: object) => Object.fromEntries(Object.entries(part).toReversed());
+  const planOf = (words: string, index: number, part: object, request: string) => {
+    const { prompt, messages } = logOf(words);
+    const all = [...prompt, ...messages];
+    const { id: _, ...stored } = all[index] ?? assert.fail();
+    const changed = all.with(index, { ...stored, ...withParts(stored.role, part) });
+    const log = {
+      prompt: changed.slice(0, prompt.length),
+      messages: changed.slice(prompt.length),
+      isWhole: true,
+    };
+    const sent = messagesOf(request).map((message) =>
+      message.id === all[index]?.id ? withParts(stored.role, reversed(part)) : message,
+    );
+    return described(planTurn(log, requestOf('', { messages: sent })));
+  };
+  const thought = { type: 'reasoning', summary: [], encrypted_content: 'T' };
+  assert.equal(planOf('S Q1 A1', 0, { type: 'text', text: 'S' }, 'S Q2'), '| Q2');
+  assert.equal(planOf('Q1 A1 T1', 2, thought, 'Q1 A1 T1 Q2'), '| Q2 (whole)');
+  assert.equal(planOf('F1 A1:refused', 0, picture, 'F1'), 'rewind to 1, | (whole)');
+  assert.match(planOf('Q1 T1 A1', 1, thought, 'Q9 T1 A1 Q2'), /nothing=2/);
+});
+
+test('equal words are paired by their ids', () => {
+  const sayings = (...ids: string[]) => ids.map((id) => ({ ...messageOf('A1'), id }));
+  const log = logOf('Q1 A1 A2 A3');
+  const messages = log.messages.map((each, i) =>
+    i === 0 ? each : { ...each, ...sayings(`${i}`)[0] },
+  );
+  const request = requestOf('', { ...WHOLE, messages: [messageOf('Q9'), ...sayings('9', '3')] });
+  assert.deepEqual(writeOf({ ...log, messages }, request).copies, [{ index: 2, seq: 4 }]);
 });
 
 test('a system prompt has at most 64 messages', () => {
