@@ -4,7 +4,7 @@ import { ApiError, isErasure, nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { CHECKSUM_KEY_BYTES } from '../../messages/keyed-sums.ts';
-import { asks } from '../../messages/turns.ts';
+import { asks, mayRetry } from '../../messages/turns.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import { OpenCall, type CallMeter } from '../../models/index.ts';
@@ -12,15 +12,16 @@ import { TURN_PREFIX } from '../../service/index.ts';
 import type { Beginning, BeginOutcome, Begun, CallKey, Ending } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { checksumsOf, type Recording } from '../end/sent-checksums.ts';
-import { keyOf, ownPlaces, receiptOf, type Receipt } from '../end/receipt.ts';
+import { ownPlaces, type Receipt } from '../end/receipt.ts';
 import { attemptOf, type PlannedTurn, type Replay } from '../find/finding.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { refusedBytes } from '../plan/budgets.ts';
-import { withReturning } from '../plan/copies.ts';
+import { possibleOriginals, withReturning } from '../plan/copies.ts';
 import type { WritePlan } from '../plan/log-changes.ts';
 import { kindOfMessage } from '../plan/message-kinds.ts';
 import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
+import { identityOf, keyedAnswer } from '../plan/retries.ts';
 import { settingsFor } from '../plan/settings.ts';
 import { pausedTurnOf, type PausedTurn } from '../prompts/paused-turns.ts';
 import { hasSummaryPolicy, summaryUseOf, withReason } from '../prompts/when-to-use-summary.ts';
@@ -54,7 +55,7 @@ export interface OpenTurn
   readonly isRequestWhole: boolean;
   readonly receipt: Pick<
     Receipt,
-    'request' | 'key' | 'isRetry' | 'history' | 'echo' | 'settled' | 'unsummarised'
+    'request' | 'key' | 'callerMark' | 'isRetry' | 'history' | 'echo' | 'settled' | 'unsummarised'
   >;
   /** The length of the request's list of messages. */
   readonly requestCount: number;
@@ -83,13 +84,13 @@ export async function beginTurn(
   if (settings === null) return null;
   const summaryUse = await summaryUseOf(call, planned, settings);
   const messages = withReason(planned.plan, summaryUse);
-  const plan = { ...planned.plan, messages, copies: await copiesOf(planned) };
+  const plan = { ...planned.plan, messages, copies: await copiesOf(call, planned) };
   meter.notePayer(call.tenant, await admittedPayer(call, info));
   const people = { from: call.from, author: earlierAsker(planned) };
   const open = await OpenCall.prepare(parts, { context, client, meter, abort, ...people });
   const { version: ifVersion, last_seq: lastSeq } = info ?? { version: 0, last_seq: 0 };
   const recording = await recordingOf(planned);
-  const key = keyOf(call);
+  const { key, person, callerMark } = identityOf(call);
   const turn = {
     ifVersion,
     ifRevision,
@@ -105,7 +106,7 @@ export async function beginTurn(
     ...batchOf(plan, 0),
   };
   const create = settings.create && withMetadata(settings.create, metadata);
-  const caller = { request: attemptOf(call), rights, model: settings.model };
+  const caller = { ...attemptOf(call, recording.keys[0]), rights, model: settings.model };
   const hasOwnId = call.ownIds.includes(context);
 
   // The program was still waiting after the log was read, and the command needs the log unchanged.
@@ -141,6 +142,7 @@ export async function beginTurn(
     receipt: {
       request: body.digest,
       key,
+      callerMark: mayRetry(person, people.author) ? undefined : callerMark,
       isRetry: (call.isRetry && turn.key === null) || undefined,
       history: plan.wholeCount ?? undefined,
       echo: ownPlaces(plan.echo, info),
@@ -197,18 +199,19 @@ function ownHistoryOf(
 }
 
 /** After a rewind, its own or that of a refused question, a turn may bring removed messages back. */
-async function copiesOf({ plan, log, info, conversation }: PlannedTurn) {
+async function copiesOf({ from }: Turn, { plan, log, info, conversation, messages }: PlannedTurn) {
   const lastSeq = info?.last_seq ?? 0;
   const current = [...log.prompt, ...log.messages];
   const followsRewind = plan.rewindTo !== null || lastSeq > (current.at(-1)?.seq ?? 0);
   if (!followsRewind || plan.messages.length === 0) return plan.copies;
-  const removed = await conversation.removedMessages(lastSeq);
+  const newestFirst = (await conversation.removedMessages(lastSeq)).toReversed();
+  const removed = possibleOriginals(newestFirst, { messages, person: from.person });
   return withReturning(plan.copies, plan.messages, { removed, current });
 }
 
 interface Rest {
   readonly plan: WritePlan;
-  readonly caller: Pick<Beginning, 'request' | 'rights' | 'model'>;
+  readonly caller: Pick<Beginning, 'request' | 'caller' | 'rights' | 'model'>;
   readonly firstSeq: number;
 }
 
@@ -250,7 +253,7 @@ async function replayOf(
   // A message that is being erased still reads like a rewound one.
   if (call.destination.kind === 'sought' && info?.erasing !== true)
     last ??= await conversation.removedMessage(seq);
-  if (last === null || receiptOf(last)?.key !== keyOf(call)) throw error;
+  if (last === null || keyedAnswer([last], identityOf(call)) === undefined) throw error;
   return { kind: 'replay', conversation, last };
 }
 

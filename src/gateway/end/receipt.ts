@@ -61,6 +61,11 @@ export interface Receipt {
   readonly request: string;
   /** Digest of the request's Idempotency-Key. */
   readonly key?: string | undefined;
+  /**
+   * Present if another person than its author has called for the answer, as by a regeneration. It
+   * outlives the caller's erasure, so it is keyed by the Idempotency-Key, and empty without one.
+   */
+  readonly callerMark?: string | undefined;
   /** The request said that it was a retry, and had no key. */
   readonly isRetry?: true | undefined;
   /** The number of messages in the request, if it had the whole history. */

@@ -2,12 +2,20 @@
  * Results of the search for a call's conversation, by its name (named.ts) or its history
  * (in-app.ts). begin/begin.ts carries them out. A turn is a call whose messages are stored.
  */
-import type { JsonObject } from '../../base/json.ts';
+import { stringFrom, type JsonObject } from '../../base/json.ts';
+import { mayRetry } from '../../messages/turns.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import type { ContextInfo, Ending, OpenDraft, StoredMessage } from '../../service/index.ts';
+import type {
+  Beginning,
+  ContextInfo,
+  Ending,
+  OpenDraft,
+  StoredMessage,
+} from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { keyOf, type Choices, type Receipt } from '../end/receipt.ts';
 import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
+import { markOf } from '../plan/retries.ts';
 import type { Answer } from '../protocols/protocol.ts';
 import type { LogDigester } from './log-digest.ts';
 import type { Anchor } from './match-conversation.ts';
@@ -72,13 +80,26 @@ export interface Replay extends Pick<Found, 'conversation'> {
   readonly last: StoredMessage;
 }
 
-/** Identifies a call in its draft. Equal bodies with different keys are different calls. */
-export function attemptOf(call: Turn): string {
-  return call.body.digest + (keyOf(call) ?? '');
+/**
+ * Identifies a call in its draft. Equal bodies with different keys are different calls. The caller
+ * is marked under the context's `checksum_key`, which any erasure deletes.
+ */
+export function attemptOf(call: Turn, checksumKey = ''): Pick<Beginning, 'request' | 'caller'> {
+  const { person } = call.from;
+  const request = call.body.digest + (keyOf(call) ?? '');
+  return person === '' ? { request } : { request, caller: markOf(person, checksumKey) };
 }
 
 /** Whether another call is writing an answer. A retry's own first attempt does not count. */
-export function isBusy(drafts: readonly OpenDraft[], call: Turn): boolean {
-  const isFirstAttempt = call.isRetry && drafts[0]?.metadata['request'] === attemptOf(call);
-  return drafts.length > (isFirstAttempt ? 1 : 0);
+export function isBusy(
+  drafts: readonly OpenDraft[],
+  call: Turn,
+  info: ContextInfo | null,
+): boolean {
+  const [first, second] = drafts;
+  if (first === undefined) return false;
+  if (second !== undefined || !call.isRetry) return true;
+  const { request, caller = '' } = attemptOf(call, info?.checksum_key);
+  if (first.metadata['request'] !== request) return true;
+  return !mayRetry(caller, stringFrom(first.metadata['caller'] ?? ''));
 }

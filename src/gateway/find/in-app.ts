@@ -29,11 +29,11 @@ import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { Consistency } from '../../queries/index.ts';
 import type { App, ModelCall } from '../call.ts';
-import { keyOf, receiptOf } from '../end/receipt.ts';
+import { receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { flagCopied } from '../plan/copies.ts';
 import { flagStored, planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
-import { keyedAnswer } from '../plan/retries.ts';
+import { identityOf, keyedAnswer } from '../plan/retries.ts';
 import { bareAudioId, withTranscripts } from '../plan/spoken-answers.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import {
@@ -191,7 +191,8 @@ export class AppSearch {
       if (!isSameChat && !(await joinFamily(this.#running, found, request)))
         return yield this.#newConversation(this.#messagesFor(null));
       const drafts = await found.conversation.openDrafts();
-      if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#newDetached(found);
+      if (isBusy(drafts, this.#call, found.info) || tries > TRIES_MAX)
+        return yield this.#newDetached(found);
       const plan = planAfter(found.log, request);
       if (plan.kind === 'fork') match = await this.#fork(found, plan.atSeq);
       else yield { ...this.#turnIn(found, plan), replaces: drafts[0] };
@@ -213,8 +214,7 @@ export class AppSearch {
 
   /** The complete answer to an earlier attempt with the same Idempotency-Key, if there is one. */
   #earlierAnswer({ conversation, log }: Found): Replay | null {
-    const key = keyOf(this.#call);
-    const last = key && keyedAnswer(log.messages, key, this.#call.body.digest);
+    const last = keyedAnswer(log.messages, identityOf(this.#call));
     return last && receiptOf(last)?.isComplete ? { kind: 'replay', conversation, last } : null;
   }
 

@@ -10,7 +10,7 @@ import { quotedId } from '../../contexts/index.ts';
 import { contextNotFound } from '../../queries/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
-import { keyOf, receiptOf } from '../end/receipt.ts';
+import { receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import {
   isSideRequest,
@@ -20,6 +20,7 @@ import {
   type TurnRequest,
 } from '../plan/log-changes.ts';
 import { replacerOf } from '../plan/replaceable.ts';
+import { identityOf } from '../plan/retries.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { fork } from './family.ts';
 import { isBusy, type Findings, type Found } from './finding.ts';
@@ -36,7 +37,7 @@ const POLL_MS = 100;
 export async function* findNamed(running: RunningCall, context: string): Findings {
   const { parts, call } = running;
   const messages = [...call.protocol.messagesOf(call.body)];
-  const { body, mode, isRetry, previous, isAside } = call;
+  const { mode, isRetry, previous, isAside } = call;
   const conversation = new StoredConversation(parts, context, call.client);
   const deadline = performance.now() + WAIT_MS_MAX;
   let info = await readInfo(call, conversation);
@@ -49,8 +50,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     afterSeq: null,
     mayFork: call.destination.kind !== 'named',
     replacer: replacerOf(call),
-    digest: body.digest,
-    key: keyOf(call),
+    ...identityOf(call),
     isRetry,
     arrivalSeq,
   };
@@ -62,8 +62,8 @@ export async function* findNamed(running: RunningCall, context: string): Finding
       return yield { kind: 'aside', conversation, info };
 
     const drafts = info === null ? [] : await conversation.openDrafts();
-    if (isBusy(drafts, call)) {
-      await waitForAnswer(running, conversation, deadline);
+    if (isBusy(drafts, call, info)) {
+      await waitForAnswer(running, found, deadline);
       continue;
     }
 
@@ -124,13 +124,13 @@ async function planIn({ conversation, log }: Found, request: TurnRequest) {
 
 async function waitForAnswer(
   { call, abort: { signal } }: RunningCall,
-  conversation: StoredConversation,
+  { conversation, info }: Found,
   deadline: number,
 ): Promise<void> {
   call.body.wait({ isParsed: true });
   while (performance.now() < deadline) {
     if (!(await pause(POLL_MS, signal))) throw signal.reason;
-    if (!isBusy(await conversation.openDrafts({ isPolling: true }), call)) return;
+    if (!isBusy(await conversation.openDrafts({ isPolling: true }), call, info)) return;
   }
 }
 

@@ -4,11 +4,13 @@
  * statistics count the message once.
  */
 import { COPY_FIELD } from '../../contexts/index.ts';
-import { mayShareId, valueKey } from '../../messages/turns.ts';
+import { speakerNamed } from '../../messages/roles.ts';
+import { mayRetry, mayShareId, valueKey } from '../../messages/turns.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import { choicesIn } from '../end/receipt.ts';
-import { itemKeysOf } from './history.ts';
+import { isOfOneOther, isOnlyWords } from './equal-words.ts';
+import { itemKeysOf, itemsOf } from './history.ts';
 import { audioId } from './spoken-answers.ts';
 
 type Copies = TurnWrite['copies'];
@@ -51,8 +53,28 @@ export function copiesAmong(
   return withMatches(made, { originals: others, added });
 }
 
+/**
+ * The removed messages that a request may bring back. One that has only another person's words is no
+ * history (equal-words.ts): they are the caller's, and a pair would give them her as their author.
+ */
+export function possibleOriginals(
+  removed: readonly StoredMessage[],
+  { messages, person }: { readonly messages: readonly ItemMessage[]; readonly person: string },
+): readonly StoredMessage[] {
+  const own = removed.filter(({ author }) => mayRetry(person, author));
+  if (own.length === removed.length) return removed;
+  const asked = messages.filter(({ role }) => speakerNamed(role) !== 'system');
+  if (!isOnlyWords(itemsOf(asked))) return removed;
+  const pairs = withMatches([], { originals: removed, added: asked });
+  const hasNewWords = new Set(pairs.map(({ index }) => index)).size < asked.length;
+  if (hasNewWords) return removed;
+  const seqs = new Set(pairs.map(({ seq }) => seq));
+  const repeated = removed.filter(({ seq }) => seqs.has(seq));
+  return isOfOneOther(repeated, person) ? own : removed;
+}
+
 interface Earlier {
-  /** Messages that earlier turns have removed, oldest first. */
+  /** Messages that earlier turns have removed, newest first. */
   readonly removed: readonly StoredMessage[];
   readonly current: readonly StoredMessage[];
 }
@@ -68,7 +90,7 @@ export function withReturning(
 ): Copies {
   const taken = new Set(keysOf(current).map(({ key }) => key));
   const free = removed.filter((message) => keysOf([message]).every(({ key }) => !taken.has(key)));
-  return withMatches(copies, { originals: free.toReversed(), added });
+  return withMatches(copies, { originals: free, added });
 }
 
 interface Candidates {

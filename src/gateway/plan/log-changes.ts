@@ -15,12 +15,13 @@ import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { answerBefore, assertCallsKnown, otherChoice } from './choices.ts';
-import { copiesAmong, copyOf } from './copies.ts';
+import { copiesAmong, copyOf, possibleOriginals } from './copies.ts';
+import { startOfEqualWords } from './equal-words.ts';
 import * as history from './history.ts';
 import { itemId, namedId } from './item-references.ts';
 import { overlapOfRepeat } from './repeated-question.ts';
 import { withoutRewind, type Replacer } from './replaceable.ts';
-import { earlierAnswer, type Attempt } from './retries.ts';
+import { earlierAnswer, repeatsRequestOf, type Attempt } from './retries.ts';
 import { withTranscripts } from './spoken-answers.ts';
 import { echoPlaces, receiptOf, type RepeatedFields } from '../end/receipt.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
@@ -106,7 +107,7 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const messages = sent.slice(prompt.length);
   const shared = sharedMessages(log, messages, request);
   if (shared === null) return { kind: 'readMore', count: SEARCHED_MAX };
-  const comparison = { stored, prompt, messages, match: request.match, ...shared };
+  const comparison = { stored, prompt, messages, request, ...shared };
   const plan =
     prompt.length > log.prompt.length ? withLongerPrompt(comparison) : withSamePlaces(comparison);
   if (plan.kind === 'readMore') return plan;
@@ -129,9 +130,9 @@ function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): L
 
 /** Whether a program that always sends its history now sends none, as when it asks for a title. */
 export function isSideRequest(log: LogEnd, request: TurnRequest): boolean {
-  const { messages, digest, isRetry } = request;
+  const { messages, isRetry } = request;
   if (messages.some((message) => history.itemsOf([message])[0]?.isAnswer)) return false;
-  if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
+  if (isRetry && repeatsRequestOf(log.messages.at(-1), request)) return false;
   const asked = messages.filter((message) => !isSystem(message));
   const repeat = overlapOfRepeat(log.messages, asked, request.replacer);
   if (repeat !== null && repeat.kept === repeat.known) return false;
@@ -197,6 +198,10 @@ function sharedWholeLog(log: LogEnd, knownCount: number): Shared {
   return { keptCount, knownCount, hasAllKept: true, hasGap: false, answeredCount: knownCount };
 }
 
+function sharedNothing(log: LogEnd): Shared {
+  return { ...sharedWholeLog(log, 0), hasAllKept: false };
+}
+
 /** Compares log and request. Null if more of the log must be read first. */
 function sharedMessages(
   log: LogEnd,
@@ -210,6 +215,9 @@ function sharedMessages(
   const stored = history.itemsOf(log.messages);
   const sent = history.itemsOf(messages);
   assertCallsKnown(log.messages, { stored, sent });
+  const equalFrom = startOfEqualWords(log.messages, messages, request.person);
+  if (equalFrom !== null && mayBeginAt(equalFrom, { log, stored }, request))
+    return sharedNothing(log);
   const choice = takenChoice(log, messages, sent);
   const repeat = overlapOfRepeat(log.messages, messages, request.replacer);
   const isRepeat =
@@ -294,7 +302,7 @@ function isSearched({ isWhole, messages }: LogEnd): boolean {
 
 interface Comparison extends Shared {
   readonly stored: LogEnd;
-  readonly match: LogMatch | undefined;
+  readonly request: TurnRequest;
   /** The request's system prompt, and its other messages. */
   readonly prompt: readonly ItemMessage[];
   readonly messages: readonly ItemMessage[];
@@ -302,7 +310,7 @@ interface Comparison extends Shared {
 
 /** Plans a turn whose prompt fits the stored one's places. Without one, the stored one stays. */
 function withSamePlaces(comparison: Comparison): WritePlan {
-  const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
+  const { stored, request, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
   const added = messages.slice(knownCount);
   const removed = stored.messages.slice(keptCount);
   const hasPrompt = prompt.length > 0 || stored.prompt.length === 0;
@@ -311,11 +319,11 @@ function withSamePlaces(comparison: Comparison): WritePlan {
     edits: prompt.length === 0 ? [] : promptEdits(stored.prompt, prompt),
     rewindTo: removed.length === 0 ? null : lastKeptSeq(stored, keptCount),
     messages: added,
-    copies: copiesAmong(removed, added),
+    copies: copiesAmong(possibleOriginals(removed, request), added),
     questionCount: Math.min(added.length, messages.length - comparison.answeredCount),
     echo: echoPlaces(stored.messages.slice(0, keptCount)),
     wholeCount: hasAllKept && hasPrompt ? messages.length : null,
-    logLength: hasAllKept ? (comparison.match?.logLength ?? keptCount) + added.length : undefined,
+    logLength: hasAllKept ? (request.match?.logLength ?? keptCount) + added.length : undefined,
   };
 }
 
@@ -340,7 +348,7 @@ export function promptEdits(
  * end, so all other messages are stored again after the prompt.
  */
 function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
-  const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
+  const { stored, request, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
   if (!stored.isWhole && stored.messages.length <= MESSAGES_MAX)
     return { kind: 'readMore', count: MESSAGES_MAX + 1 };
   if (!hasAllKept && (!stored.isWhole || keptCount + prompt.length > MESSAGES_MAX)) {
@@ -360,7 +368,10 @@ function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
     edits: [],
     rewindTo: removed.length === 0 ? null : 0,
     messages: all,
-    copies: copiesAmong(removed, all),
+    copies: copiesAmong(
+      hasAllKept && knownCount > 0 ? removed : possibleOriginals(removed, request),
+      all,
+    ),
     questionCount: removed.length === 0 ? all.length : added.length,
     echo: {},
     wholeCount: hasAllKept ? messages.length : null,

@@ -29,7 +29,8 @@ export function overlapOfRepeat(
   return removesAnswer || !mayRemove(log.slice(keptCount), replacer) ? null : overlap;
 }
 
-function endsFailure(log: readonly ItemMessage[], index: number): boolean {
+/** Whether the message at `index` ends an answer that was refused or broke off. */
+export function endsFailure(log: readonly ItemMessage[], index: number): boolean {
   const receipt = receiptOf(log[index]);
   if (receipt === undefined) return false;
   if (receipt.brokeOff === true) return true;

@@ -94,7 +94,7 @@ export class AtomicCalls {
   }
 
   async #begin(beginning: Beginning): Promise<BeginOutcome> {
-    const { context, call, client, report, request, create, turn, hasOwnId } = beginning;
+    const { context, call, client, report, request, caller, create, turn, hasOwnId } = beginning;
     const planned = turn && (await this.#planOf(beginning, turn));
     if (planned === undefined) return { kind: 'overtaken' };
     const command: CommandOf<'call_begin'> = {
@@ -104,7 +104,7 @@ export class AtomicCalls {
       call,
       report,
       ttlSeconds: CALL_TTL_SECONDS,
-      metadataText: Buffer.from(JSON.stringify({ request })),
+      metadataText: Buffer.from(JSON.stringify({ request, caller })),
       bytesMax: this.#options.draftBytesMax,
       create: create && mergeSettings(null, create),
       turn: planned && planned.changes,

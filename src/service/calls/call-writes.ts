@@ -49,6 +49,8 @@ export interface Beginning extends CallName {
   readonly report: Usage;
   /** Digest of the request, by which a retry finds its first attempt. */
   readonly request: string;
+  /** A keyed digest of the request's person, whose retry alone may replace the call. */
+  readonly caller?: string;
   readonly rights: readonly Right[];
   /** Settings for a context that does not exist. */
   readonly create: PutSettings | null;

@@ -85,6 +85,8 @@ function requestOf(words: string, more: Partial<TurnRequest>): TurnRequest {
     replacer: null,
     digest: 'r',
     key: undefined,
+    person: '',
+    callerMark: '',
     isRetry: false,
     arrivalSeq: 2,
     ...more,
