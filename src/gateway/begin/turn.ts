@@ -53,6 +53,7 @@ export interface OpenTurn
   readonly hasSummaryPolicy: boolean;
   /** The request may go on as it came if the window is whole. */
   readonly isRequestWhole: boolean;
+  readonly unstoredPrompt: WritePlan['unstoredPrompt'];
   readonly receipt: Pick<
     Receipt,
     'request' | 'key' | 'callerMark' | 'isRetry' | 'history' | 'echo' | 'settled' | 'unsummarised'
@@ -139,6 +140,7 @@ export async function beginTurn(
     hasHistory,
     hasSummaryPolicy: hasSummaryPolicy(planned, settings),
     isRequestWhole,
+    unstoredPrompt: plan.unstoredPrompt,
     receipt: {
       request: body.digest,
       key,
@@ -189,13 +191,14 @@ function ownHistoryOf(
     settled,
   }: Pick<OpenTurn, 'isRequestWhole' | 'recording'> & Pick<Receipt, 'settled'>,
 ) {
-  const { conversation, messages, previous, own } = planned;
+  const { conversation, messages, previous, own, plan } = planned;
   const isLeftToProvider = isRequestWhole && call.protocol.isEditedByProvider(call.body.fields);
   if (own === undefined && !isLeftToProvider) return undefined;
-  const held: Receipt['held'] = own?.isExact === false ? checksumsOf(messages, recording) : 'all';
+  const isExact = own?.isExact ?? plan.unstoredPrompt === undefined;
+  const held: Receipt['held'] = isExact ? 'all' : checksumsOf(messages, recording);
   const tooLongAt = refusedBytes(call, previous);
   const history = { count: messages.length, keepsExchanges: settled !== undefined };
-  return { isExact: true, conversation, ...own, ...history, held, tooLongAt };
+  return { isExact, conversation, ...own, ...history, held, tooLongAt };
 }
 
 /** After a rewind, its own or that of a refused question, a turn may bring removed messages back. */

@@ -7,6 +7,7 @@ import { ApiError } from '../../base/errors.ts';
 import { stringFrom } from '../../base/json.ts';
 import { pause } from '../../base/pause.ts';
 import { quotedId } from '../../contexts/index.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { contextNotFound } from '../../queries/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
@@ -109,9 +110,11 @@ async function readLog(
   if (digests !== null) {
     const log = await conversation.logEnd(SLACK);
     const match = digests.match(info, log);
-    // A longer prompt moves all messages. A log beyond `count` is not planned as a whole one.
-    const fitsPrompt = promptOf(messages).length <= log.prompt.length;
-    if (match !== null && fitsPrompt && match.logLength < count) return { log, match };
+    // A longer prompt moves all messages of a short log.
+    const hasLongerPrompt = promptOf(messages).length > log.prompt.length;
+    const mayMove = hasLongerPrompt && (match?.logLength ?? 0) <= MESSAGES_MAX;
+    // A log beyond `count` is not planned as a whole one.
+    if (match !== null && !mayMove && match.logLength < count) return { log, match };
   }
   return { log: await conversation.logEnd(count) };
 }

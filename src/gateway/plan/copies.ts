@@ -42,6 +42,18 @@ export function copyOf({ id, role, parts, metadata, seq, inserted_at }: StoredMe
   };
 }
 
+/**
+ * Gives each copy its original's time, and any other message that of the log's first. An append
+ * ignores the time of a message that has a seq, so pair the copies before.
+ */
+export function withTimesOf(
+  messages: readonly NewMessage[],
+  [first]: readonly StoredMessage[],
+): readonly NewMessage[] {
+  if (first === undefined) return messages;
+  return messages.map(({ seq: _, ...message }) => ({ inserted_at: first.inserted_at, ...message }));
+}
+
 /** Pairs each of `added` with the stored message that it was made of, or with those of `removed` that it repeats. */
 export function copiesAmong(
   removed: readonly StoredMessage[],

@@ -6,6 +6,7 @@
  *   request     system     "Hi"     "Hello"     "Cancel it"
  *   plan      rewind to 3, and append "Cancel it"
  */
+import { ApiError } from '../../base/errors.ts';
 import { isDirective } from '../../messages/directives.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { speakerNamed } from '../../messages/roles.ts';
@@ -14,8 +15,9 @@ import { invalid } from '../../base/validation.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
+import { CHARS_PER_TOKEN } from './budgets.ts';
 import { answerBefore, assertCallsKnown, otherChoice } from './choices.ts';
-import { copiesAmong, copyOf, possibleOriginals } from './copies.ts';
+import { copiesAmong, copyOf, possibleOriginals, withTimesOf } from './copies.ts';
 import { startOfEqualWords } from './equal-words.ts';
 import * as history from './history.ts';
 import { itemId, namedId } from './item-references.ts';
@@ -73,6 +75,15 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
   readonly wholeCount: number | null;
   /** The new log's messages after its prompt, counted. Set only if they equal the request's. */
   readonly logLength?: number | undefined;
+  readonly unstoredPrompt?: UnstoredPrompt;
+}
+
+/** The request's system prompt, if the log has no place for it. Only the model gets it. */
+export interface UnstoredPrompt {
+  /** Estimated. */
+  readonly tokens: number;
+  /** The texts of the stored prompt, trimmed. */
+  readonly replacedTexts: readonly string[];
 }
 
 /** The plan depends on older messages: ask again with at least `count`, or with all. */
@@ -345,37 +356,51 @@ export function promptEdits(
 
 /**
  * Plans a turn whose system prompt has more messages than the stored one. A log grows only at its
- * end, so all other messages are stored again after the prompt.
+ * end, so all other messages are stored again after the prompt. They must fit one command: a failure
+ * between two would lose the rest.
  */
 function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
   const { stored, request, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
-  if (!stored.isWhole && stored.messages.length <= MESSAGES_MAX)
+  const leastLength = request.match?.logLength ?? stored.messages.length;
+  if (!stored.isWhole && leastLength <= MESSAGES_MAX)
     return { kind: 'readMore', count: MESSAGES_MAX + 1 };
-  if (!hasAllKept && (!stored.isWhole || keptCount + prompt.length > MESSAGES_MAX)) {
-    throw invalid(
-      'messages',
-      `A system prompt cannot be added to a conversation of more than ${MESSAGES_MAX} messages.`,
-    );
-  }
+  if (!stored.isWhole || prompt.length + keptCount > MESSAGES_MAX)
+    return withUnstoredPrompt(comparison);
+
   const added = messages.slice(knownCount);
-  const kept = hasAllKept
-    ? messages.slice(0, knownCount)
-    : stored.messages.slice(0, keptCount).map(copyOf);
-  const all = [...prompt, ...kept, ...added];
+  const moved = [...prompt, ...stored.messages.slice(0, keptCount).map(copyOf)];
   const removed = [...stored.prompt, ...stored.messages];
+  const copies = copiesAmong(possibleOriginals(removed, request), [...moved, ...added]);
   return {
     kind: 'write',
     edits: [],
     rewindTo: removed.length === 0 ? null : 0,
-    messages: all,
-    copies: copiesAmong(
-      hasAllKept && knownCount > 0 ? removed : possibleOriginals(removed, request),
-      all,
-    ),
-    questionCount: removed.length === 0 ? all.length : added.length,
+    messages: [...withTimesOf(moved, removed), ...added],
+    copies,
+    questionCount: removed.length === 0 ? moved.length + added.length : added.length,
     echo: {},
     wholeCount: hasAllKept ? messages.length : null,
-    logLength: hasAllKept ? messages.length : undefined,
+    logLength: hasAllKept ? keptCount + added.length : undefined,
+  };
+}
+
+/** Plans the turn as one without a prompt. Throws ApiError forbidden. */
+function withUnstoredPrompt(comparison: Comparison): WritePlan {
+  const { stored, request, prompt, messages, hasAllKept } = comparison;
+  // A caller who may not edit the stored prompt must not hide it from the model either.
+  if (request.replacer !== null && stored.prompt.length > 0)
+    throw new ApiError('forbidden', 'Replacing the system prompt needs the right "write".');
+  const bytes = Buffer.byteLength(JSON.stringify(prompt.map(({ parts }) => parts)));
+  const storedParts = stored.prompt.flatMap(({ parts }) => parts);
+  return {
+    ...withSamePlaces({ ...comparison, prompt: [] }),
+    wholeCount: hasAllKept ? messages.length : null,
+    unstoredPrompt: {
+      tokens: Math.ceil(bytes / CHARS_PER_TOKEN),
+      replacedTexts: storedParts.flatMap(({ text }) =>
+        typeof text === 'string' ? text.trim() : [],
+      ),
+    },
   };
 }
 

@@ -16,9 +16,11 @@ import { receiptOf, recipeIn, type Recipe } from '../end/receipt.ts';
 import type { PlannedTurn } from '../find/finding.ts';
 import { StoredConversation } from '../find/stored-conversation.ts';
 import type { RunningCall } from '../parts.ts';
+import type { UnstoredPrompt } from '../plan/log-changes.ts';
 import { withoutPrefill } from '../protocols/contents.ts';
 import { cutByWindow, storedSummary } from './cut-by-window.ts';
 import { isAnswer } from './cut-request.ts';
+import { withRequestsPrompt } from './prompt-in-window.ts';
 
 export interface PausedTurn {
   readonly recipe: Recipe;
@@ -73,14 +75,18 @@ function pausedWithoutToken(
 export async function pausedPrompt(
   { protocol, body: resuming }: ModelCall,
   { recipe, conversation }: PausedTurn,
+  unstoredPrompt: UnstoredPrompt | undefined,
 ): Promise<RequestParts & { readonly isCut: boolean }> {
   const { count, freshCount, window: place, cut } = recipe;
   const body = { fields: resuming.fields, messages: resuming.messages.slice(0, count) };
   const read = async () => {
     if (place === undefined) return { fields: {}, messages: body.messages, isCut: false };
     const window = await conversation.window(protocol.format, place.budget, place.version);
-    if (cut === undefined)
-      return { ...protocol.withWindow(body, window), isCut: window.fields.cut === true };
+    if (cut === undefined) {
+      const shown =
+        unstoredPrompt && withRequestsPrompt(window, { protocol, body }, unstoredPrompt);
+      return { ...protocol.withWindow(body, shown ?? window), isCut: window.fields.cut === true };
+    }
     const request = protocol.messagesOf(body);
     const summary = cut.summaryVersion
       ? await storedSummary(conversation, protocol, cut.summaryVersion)

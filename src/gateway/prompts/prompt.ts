@@ -43,7 +43,7 @@ export abstract class Prompt {
   /** Chooses the messages that the model got before its pause, and then the request's answer so far. */
   async resume(paused: PausedTurn): Promise<void> {
     const { protocol, body } = this.call;
-    const before = await pausedPrompt(this.call, paused);
+    const before = await pausedPrompt(this.call, paused, this.turn.unstoredPrompt);
     const answer = body.messages.slice(withoutPrefill(body.messages).length);
     const messages = [...before.messages, ...answer];
     const fields = { ...body.fields, ...before.fields };

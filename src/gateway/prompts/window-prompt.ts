@@ -6,6 +6,7 @@ import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { storedSummary } from './cut-by-window.ts';
 import { acceptLoss, losesTask } from './lost-task.ts';
+import { withRequestsPrompt } from './prompt-in-window.ts';
 import { Prompt } from './prompt.ts';
 
 export class WindowPrompt extends Prompt {
@@ -14,14 +15,17 @@ export class WindowPrompt extends Prompt {
   #isCrowded = false;
 
   async prepare(): Promise<void> {
-    const { isRequestWhole, isWindowWhole, budget, isBudgetSet } = this.turn;
-    if (isRequestWhole && isWindowWhole && this.freshCount === undefined) return;
+    const { isRequestWhole, isWindowWhole, budget, isBudgetSet, unstoredPrompt } = this.turn;
+    const hasStoredPrompt = unstoredPrompt === undefined;
+    const equalsWindow = isRequestWhole && isWindowWhole && hasStoredPrompt;
+    if (equalsWindow && this.freshCount === undefined) return;
     const stored = await this.#read(null);
     const { token_budget, used_tokens } = stored.fields;
     const smaller = token_budget > budget && used_tokens > budget ? budget : null;
     const window = smaller === null ? stored : await this.#read(smaller);
+    const isOwnWindow = smaller === null && hasStoredPrompt;
     if (this.#losesTask(window) && !acceptLoss(this.call.body, isBudgetSet)) this.#keepRequest();
-    else this.#use(window, smaller === null ? null : stored.messages.length);
+    else this.#use(window, isOwnWindow ? null : stored.messages.length);
     this.#isCrowded = await this.#omitsSummary();
   }
 
@@ -48,8 +52,12 @@ export class WindowPrompt extends Prompt {
   }
 
   /** The window for `budget`, or for the context's own budget if that is null. */
-  #read(budget: number | null): Promise<Window> {
-    return this.turn.conversation.window(this.call.protocol.format, budget);
+  async #read(budget: number | null): Promise<Window> {
+    const { conversation, unstoredPrompt } = this.turn;
+    const { format } = this.call.protocol;
+    if (unstoredPrompt === undefined) return conversation.window(format, budget);
+    const room = Math.max(1, (budget ?? this.turn.budget) - unstoredPrompt.tokens);
+    return withRequestsPrompt(await conversation.window(format, room), this.call, unstoredPrompt);
   }
 
   /** Only a request with its history can stand in for the window. */
@@ -63,7 +71,8 @@ export class WindowPrompt extends Prompt {
   /** Records that the model gets the request as it came, and not the window. */
   #keepRequest(): void {
     const { messages, messageBytes } = this.call.body;
-    this.record = { differs: { sent: messages.length, kept: messages.length }, held: 'all' };
+    const held = this.turn.unstoredPrompt === undefined ? 'all' : this.checksumsOf(messages);
+    this.record = { differs: { sent: messages.length, kept: messages.length }, held };
     this.version = null;
     this.tokens = messageBytes / CHARS_PER_TOKEN;
   }

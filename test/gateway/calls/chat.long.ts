@@ -232,7 +232,8 @@ test('a system prompt that is added to a long conversation loses none of it', as
   await post('added', ask('More'));
   const edited = [{ role: 'system', content: 'S' }, ...messages.slice(1004, 1006), user('Edited')];
   const { status } = await post('added', { model: 'gpt-4o', messages: edited });
-  assert.deepEqual([status, (await stored('added'))[0]], [400, '0']);
+  assert.deepEqual([status, (await stored('added'))[0]], [200, '0']);
+  assert.partialDeepStrictEqual(model.seen.at(-1)?.body['messages'], edited);
 });
 
 test('a stream of an odd form ends well, and its words are stored', async () => {

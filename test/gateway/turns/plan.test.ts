@@ -471,14 +471,22 @@ test('a plan refers to no tools of an answer that it removes', () => {
   assert.deepEqual(['Q2 A2 Q3', 'Q1 A1 Q3', 'S Q3'].map(place), [4, 2, undefined]);
 });
 
-test('a system prompt is added only while all messages fit one command, or the request has them', () => {
-  const add = (log: string, request = 'S Q2') => planTurn(logOf(log), requestOf(request, {})).kind;
-  const answers = (count: number) => 'A1 '.repeat(count);
-  assert.equal(add(answers(999)), 'write');
-  assert.throws(() => add(answers(1000)), { code: 'invalid_request' });
-  assert.equal(add(answers(1000), `S ${answers(1000)} Q2`), 'write');
-  assert.equal(add(`… ${answers(1000)}`), 'readMore');
-  assert.throws(() => add(`… A0 ${answers(1000)}`, 'S A0 Q2'), { code: 'invalid_request' });
+const answers = (count: number) => 'A1 '.repeat(count);
+
+test('a system prompt is stored only while all messages fit one command', () => {
+  const isStored = (log: string, request = 'S Q2') =>
+    writeOf(logOf(log), requestOf(request, {})).unstoredPrompt === undefined;
+  assert.equal(isStored(answers(999)), true);
+  assert.equal(isStored(answers(1000)), false);
+  assert.equal(isStored(answers(1000), `S ${answers(1000)} Q2`), false);
+  assert.equal(isStored(`… A0 ${answers(1000)}`, 'S A0 Q2'), false);
+  assert.equal(planTurn(logOf(`… ${answers(1000)}`), requestOf('S Q2', {})).kind, 'readMore');
+});
+
+test("without the right write, a call cannot hide a long log's system prompt", () => {
+  const request = requestOf('S1 S2 Q2', { replacer: 'own' });
+  assert.equal(described(planTurn(logOf(answers(1000)), request)), '| Q2');
+  assert.throws(() => planTurn(logOf(`S ${answers(1000)}`), request), { code: 'forbidden' });
 });
 
 test('a search ends at its bound, although the log has older messages', () => {
