@@ -38,10 +38,13 @@ export function startOfEqualWords(
   caller: string,
 ): number | null {
   if (caller === '') return null;
-  const sent = itemsOf(messages);
+  const hasFailed = endsFailure(log, log.length - 1);
+  const items = itemsOf(messages);
+  // A last answer is the caller's prefill, unless it may repeat the one that has broken off.
+  const askedCount = items.findLastIndex(({ isAnswer }) => !isAnswer) + 1;
+  const sent = hasFailed ? items : items.slice(0, askedCount);
   if (sent.length === 0 || !isOnlyWords(sent)) return null;
   const stored = itemsOf(log);
-  const hasFailed = endsFailure(log, log.length - 1);
   const end = hasFailed ? stored.findLastIndex(({ isAnswer }) => !isAnswer) + 1 : stored.length;
   const start = end - sent.length;
   if (start < 0 || sent.some(({ key }, i) => key !== stored[start + i]?.key)) return null;

@@ -230,3 +230,11 @@ test('a regenerated answer belongs to the asker, not to the sender of a tool res
   await ask('bob', [result]);
   assert.deepEqual((await log()).slice(2), ['cy: …', 'ada: A']);
 });
+
+test('equal words of another person are stored although a prefill follows them', async () => {
+  const { ask, post, log } = await openRoom({ api: 'v1/messages' });
+  await post('ada', user('Me too!'));
+  model.next.push(saying('A'));
+  await ask('bob', [...ME_TOO, assistant('Well,')]);
+  assert.deepEqual((await log()).slice(0, 2), ['ada: Me too!', 'bob: Me too!']);
+});
