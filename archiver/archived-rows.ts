@@ -3,7 +3,7 @@
  * binary head of the row: row = head + the body's texts.
  */
 import { holds } from '../src/base/seq-ranges.ts';
-import { decodeMessageHead, decodeMessageRow, erasedRow, erasedSeqs, messageTextLengths, skeletonOf, type MessageRow, type Rows } from '../src/contexts/records/index.ts';
+import { decodeMessageHead, decodeMessageRow, erasedRow, erasedSeqs, erasuresOf, messageTextLengths, pendingKeeps, skeletonOf, type MessageRow, type Rows } from '../src/contexts/records/index.ts';
 
 /** A message as reads get it back from the archive. */
 export interface ArchivedMessage {
@@ -88,11 +88,12 @@ export function joinRow({ seq, version, body, rowHead }: ArchivedMessage): Uint8
 export function withoutErased(node: { rowsOf(context: string): Rows; renderMessage(seq: number, row: MessageRow): Uint8Array }, context: string, messages: ArchivedMessage[]): ArchivedMessage[] {
   const erased = erasedSeqs(node.rowsOf(context), context);
   if (erased.length === 0) return messages;
+  const pending = erasuresOf(node.rowsOf(context), context);
   return messages.map((message) => {
     const head = holds(erased, message.seq) ? decodeMessageHead(message.rowHead) : null;
     if (head === null || head.isErased === true) return message;
     // Her erasure must find her question, also before the archive has erased it.
-    const skeleton = skeletonOf(decodeMessageRow(joinRow(message)) ?? head, 'author');
+    const skeleton = skeletonOf(decodeMessageRow(joinRow(message)) ?? head, pendingKeeps(pending, message.seq));
     return splitRow(message.seq, erasedRow(head, skeleton), node.renderMessage);
   });
 }

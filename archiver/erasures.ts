@@ -4,6 +4,7 @@ import {
   erasedRow,
   needsErasing,
   skeletonOf,
+  WITH_SKELETON,
   type ArchiveErasure,
   type MessageRow,
 } from '../src/contexts/records/index.ts';
@@ -36,10 +37,10 @@ const isNotRestoredAfter = (incarnation: string): string =>
 
 /** Only messages without content have an empty role. A flush writes them with empty parts; only NULL deletes their words. */
 const HAS_CONTENT = `(role IS DISTINCT FROM '' OR parts IS NOT NULL)`;
-/** $5: also the erased messages, whose heads may still have an author. */
+/** Also the erased messages with a skeleton, which may still have an author. */
 const NEXT_MESSAGES = `
 SELECT seq::float8 AS seq, row_head AS "rowHead", coalesce(role, '') AS role, ${HAS_CONTENT} AS "hasContent" FROM messages
-WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND ($5 OR ${HAS_CONTENT}) AND ${isNotRestoredAfter('$4')}
+WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (${HAS_CONTENT} OR get_byte(row_head, 0) & ${WITH_SKELETON} > 0) AND ${isNotRestoredAfter('$4')}
 ORDER BY seq LIMIT ${ERASE_ROWS}`;
 interface FoundMessage {
   readonly seq: number;
@@ -108,7 +109,7 @@ async function eraseMessages(
   render: RenderMessage,
 ): Promise<void> {
   for (let next = from; ;) {
-    const range = [context, next, upto, incarnation, keeps === 'kind'];
+    const range = [context, next, upto, incarnation];
     const { rows } = await client.query<FoundMessage>(NEXT_MESSAGES, range);
     const last = rows.at(-1);
     if (last === undefined) return;

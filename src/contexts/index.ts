@@ -12,7 +12,7 @@ export { ERASED_AT_ONCE } from './commands/people/erase-person.ts';
 export { authoredPage, othersPage, type AuthoredCursor, type AuthoredQuery } from './window/authored.ts';
 export { callIdsOf } from './commands/erase-messages.ts';
 export { keyOfRingRow } from './records/idempotency.ts';
-export { decodeErasures, encodeErasures, ERASURES_MAX, erasuresOf, type ErasedRange } from './records/erasures.ts';
+export { decodeErasures, encodeErasures, ERASURES_MAX, type ErasedRange } from './records/erasures.ts';
 export { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_DEFAULT, DRAFT_TTL_SECONDS_MAX } from './commands/drafts.ts';
 export { explain } from './window/explain-window.ts';
 export type { ExplainedMessage, ExplainQuery, Explanation, LeftOut } from './window/explain-window.ts';

@@ -7,7 +7,7 @@
  * finished answer. Here is a room:
  *
  *   seq  message                     kind      author   belongs to
- *    1   "Be brief."                 prompt             nobody
+ *    1   "Be brief."                 prompt             nobody, since it has no author
  *    2   "When does it open?"        question  Bob      Bob
  *    3   "At noon."                  answer             Bob, who has asked
  *    4   "And it closes at ten."     answer             Bob: a further answer inherits the askers
@@ -24,8 +24,11 @@
  * as an erasure does with every message that only may be his.
  *
  * The askers are fixed when a message is written. If a moderator later removes or erases 5, then 6,
- * 8 and 9 are still Ada's, and 6 does not become Bob's. An open draft or a running call has the askers
- * that a message would have got at the time of its opening.
+ * 8 and 9 are still Ada's, and 6 does not become Bob's. So are their copies, in a fork or after a
+ * rewind. An open draft or a running call has the askers that a message would have got at its opening.
+ *
+ * A new message sees only what is current. If 11 is removed or erased, Bob's question 10 waits again,
+ * as it does for the model, and the next answer is his too.
  */
 import { textOf } from '../base/codec.ts';
 import { ExactNumber, parseExact } from '../base/exact-json.ts';
@@ -91,6 +94,8 @@ export interface Entry extends Place {
   readonly kind: Kind;
   /** '': none. */
   readonly author: string;
+  /** A message that was stored away from its questions has its askers with it. */
+  readonly carried?: Askers | undefined;
 }
 
 /** A log with its removed messages. A seq is never reused, so it names one message for good. */
@@ -102,19 +107,22 @@ export interface Log {
   currentBefore(seq: number, version: number): number;
 }
 
-/** The askers at one place. */
-export interface Turn {
-  /** A nameless answer, step or remark at this place belongs to each of them. */
+export interface Askers {
+  /** A nameless answer, step or remark belongs to each of them. */
   readonly askers: readonly string[];
-  /** It may also be an answer to these people. */
-  readonly doubtful: readonly string[];
-  /** It may also be an answer to anybody, because a message of the turn is unknown. */
+  /** It may also be an answer to anybody else, because a message of its turn is unknown. */
   readonly hasUnknown: boolean;
+}
+
+/** The askers at one place. */
+export interface Turn extends Askers {
+  /** The message may also be an answer to these people. */
+  readonly doubtful: readonly string[];
   /** The answer is not finished, so the next person who asks joins the askers. */
   readonly isOpen: boolean;
 }
 
-/** An earlier result of `turnAt`, which spares the next call the way back. */
+/** The turn at a message, as an earlier reader has found it. */
 export interface KnownTurn {
   readonly seq: number;
   readonly turn: Turn;
@@ -122,33 +130,64 @@ export interface KnownTurn {
 
 const NO_TURN: Turn = { askers: [], doubtful: [], hasUnknown: false, isOpen: false };
 const UNKNOWN_TURN: Turn = { ...NO_TURN, hasUnknown: true, isOpen: true };
-/** The messages that `turnAt` reads. Any older ones of the turn count as unknown. */
+/** The messages that one search reads. Any older ones of the turn count as unknown. */
 const READ_MAX = 4096;
 
-/** Reads back to the question that follows a finished answer, and then replays the turn. */
-export function turnAt(log: Log, place: Place, known?: KnownTurn): Turn {
-  const gaps: Gap[] = [];
-  let start = NO_TURN;
-  for (let at = place, left = READ_MAX; ;) {
-    const gap = gapBefore(log, at, left);
-    gaps.push(gap);
-    left -= gap.readCount;
-    const { previous } = gap;
-    if (previous === 'unknown') start = UNKNOWN_TURN;
-    if (previous === 'unknown' || previous === 'none') break;
-    if (previous.kind === 'answer' && gap.asked.length > 0) break;
-    if (previous.seq === known?.seq) {
-      start = known.turn;
-      break;
-    }
-    // The earlier message has the askers of its own time, whatever was removed since.
-    at = previous;
+/** Finds the turns of one log, and remembers them, so that a long turn is read only once. */
+export class Turns {
+  readonly #log: Log;
+  readonly #bySeq = new Map<number, Turn>();
+
+  constructor(log: Log, known?: KnownTurn) {
+    this.#log = log;
+    if (known !== undefined) this.#bySeq.set(known.seq, known.turn);
   }
-  return gaps.reduceRight((turn, gap) => withQuestions(afterResponse(turn, gap), gap), start);
+
+  /** The turn at a stored message. */
+  of(entry: Entry): Turn {
+    const turn = this.#known(entry) ?? this.at(entry);
+    this.#bySeq.set(entry.seq, turn);
+    return turn;
+  }
+
+  /** Reads back to the question that follows a finished answer, and then replays the turn. */
+  at(place: Place): Turn {
+    const { gaps, start } = this.#readBack(place);
+    let turn = start;
+    for (const gap of gaps.toReversed()) {
+      turn = withQuestions(afterResponse(turn, gap), gap);
+      if (gap.end !== place.seq) this.#bySeq.set(gap.end, turn);
+    }
+    return turn;
+  }
+
+  /** The gaps, newest first, and the turn at the response before the oldest. */
+  #readBack(place: Place): { gaps: Gap[]; start: Turn } {
+    const gaps: Gap[] = [];
+    for (let at = place, left = READ_MAX; ;) {
+      const gap = gapBefore(this.#log, at, left);
+      gaps.push(gap);
+      left -= gap.readCount;
+      const { previous } = gap;
+      if (previous === 'unknown') return { gaps, start: UNKNOWN_TURN };
+      if (previous === 'none') return { gaps, start: NO_TURN };
+      if (previous.kind === 'answer' && gap.asked.length > 0) return { gaps, start: NO_TURN };
+      const known = this.#known(previous);
+      if (known !== undefined) return { gaps, start: known };
+      // The earlier message has the askers of its own time, whatever was removed since.
+      at = previous;
+    }
+  }
+
+  #known({ seq, carried }: Entry): Turn | undefined {
+    return carried === undefined ? this.#bySeq.get(seq) : { ...NO_TURN, ...carried };
+  }
 }
 
 /** The questions between a place and the response before it. */
 interface Gap {
+  /** The seq of that place. */
+  readonly end: number;
   /** The answer, step, remark or nameless post at which the gap begins. */
   previous: Entry | 'none' | 'unknown';
   readonly asked: string[];
@@ -160,6 +199,7 @@ interface Gap {
 
 function gapBefore(log: Log, { seq: end, version }: Place, readMax: number): Gap {
   const gap: Gap = {
+    end,
     previous: 'none',
     asked: [],
     withdrawn: [],
@@ -231,15 +271,14 @@ export function contentKey(roleText: Uint8Array, partsText: Uint8Array): string 
   return normalJson(textOf(roleText)) + normalJson(textOf(partsText));
 }
 
-/** The ids are JSON texts, or '' for none. */
-export function mayShareId(a: string, b: string): boolean {
-  return a === '' || b === '' || isSameId(a, b);
+/** Equal for the same id in any spelling. '' for a message without one. */
+export function idKey(idText: Uint8Array): string {
+  return idText.length === 0 ? '' : normalJson(textOf(idText));
 }
 
-export function isSameId(a: string, b: string): boolean {
-  if (a === '' || b === '') return false;
-  const mayBeRespelt = a.includes('\\') || b.includes('\\');
-  return mayBeRespelt ? normalJson(a) === normalJson(b) : a === b;
+/** Messages with different ids are never the same. '' is no id. */
+export function mayShareId(a: string, b: string): boolean {
+  return a === '' || b === '' || a === b;
 }
 
 /** Above the highest FASTPACA_MAX_DEPTH. A stack that overflows would differ between replicas. */

@@ -77,7 +77,7 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
     case 'attachment_missing':
       return new ApiError('raft_unavailable', 'Erasures deleted files of this write repeatedly before it was applied. Nothing was applied. Retry.', { outcome: 'not_applied' });
     case 'draft_not_found':
-      return new ApiError('draft_not_found', `Context ${quotedId(id)} has no such draft. It was never opened, or ended more than a minute ago. GET …/drafts lists the open ones.`);
+      return new ApiError('draft_not_found', `Context ${quotedId(id)} has no such draft. It was never opened, ended more than a minute ago, or was erased. GET …/drafts lists the open ones.`);
     case 'draft_ended':
       return new ApiError('draft_ended', `This draft is ${ENDED[reply.reason]}. Nothing was applied.${reply.reason === 'finished' ? '' : ' Open another draft.'}`, { reason: reply.reason, ...(reply.seq === 0 ? {} : { seq: reply.seq }) });
     case 'draft_conflict':

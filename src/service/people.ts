@@ -106,7 +106,7 @@ export class People {
     return accepted(context, 'purge_owned', await this.#options.propose(command)).share;
   }
 
-  /** The newest first: once a question is erased, nothing tells that its answer was hers. */
+  /** The newest first: her erasure takes her name from a question, and nothing then tells that its answer was hers. */
   async #eraseMessages(
     context: string,
     { person, deadline }: PersonErasure,

@@ -395,8 +395,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'draft-outlives-asker': {
     source: 'src/contexts/commands/people/unfinished-answers.ts',
-    from: 'peopleOf(turn).includes(person)',
-    to: 'turn.askers[0] === person',
+    from: 'hasUnknown || askers.includes(person)',
+    to: 'hasUnknown || askers[0] === person',
     file: 'test/contexts/erasure/answers-to-a-person.test.ts',
     test: 'without a name ends with the erasure of any of its askers, and of nobody else',
   },

@@ -7,9 +7,10 @@ import {
   kindOf,
   mayRetry,
   mayShareId,
-  turnAt,
+  idKey,
+  Turns,
 } from '../../src/messages/turns.ts';
-import type { Entry, KnownTurn, Log } from '../../src/messages/turns.ts';
+import type { Entry, Log } from '../../src/messages/turns.ts';
 
 /** Each word takes a version: `kind`, `kind:author`, `?` for an unknown message, or `-SEQ` for a removal. */
 function logOf(story: string): { log: Log; entries: (Entry | null)[]; reads: () => number } {
@@ -38,7 +39,7 @@ function logOf(story: string): { log: Log; entries: (Entry | null)[]; reads: () 
 /** The askers of a message, and after them those in doubt. `?` is anybody. Default: the last message. */
 function askersIn(story: string, seq = 0): string {
   const { log, entries } = logOf(story);
-  const { askers, doubtful, hasUnknown } = turnAt(log, entries.at(seq - 1) ?? assert.fail());
+  const { askers, doubtful, hasUnknown } = new Turns(log).of(entries.at(seq - 1) ?? assert.fail());
   const others = doubtful.filter((person) => !askers.includes(person));
   const doubts = [...others.toSorted(), ...(hasUnknown ? [''] : [])].map((name) => `${name}?`);
   return [...askers.toSorted(), ...doubts].join(' ');
@@ -83,13 +84,19 @@ const STORIES = {
 for (const [story, askers] of Object.entries(STORIES))
   test(`${story}: ${askers || 'nobody'}`, () => assert.equal(askersIn(story), askers));
 
-test('a turn of any length is read once, if each call gets the result before it', () => {
+test('a turn of any length is read once', () => {
   const { log, entries, reads } = logOf(`question:ada ${'step post '.repeat(5000)}`);
-  let known: KnownTurn | undefined;
-  for (const entry of entries.slice(1).filter((each) => each !== null))
-    known = { seq: entry.seq, turn: turnAt(log, entry, known) };
-  assert.deepEqual([known?.turn.askers, known?.turn.hasUnknown], [['ada'], false]);
-  assert.equal(reads(), 10_000);
+  const turns = new Turns(log);
+  const last = entries.slice(1).map((entry) => turns.of(entry ?? assert.fail()))[9999];
+  assert.deepEqual([last?.askers, last?.hasUnknown, reads()], [['ada'], false, 10_000]);
+});
+
+test('answers that replace each other do not read their turn again', () => {
+  const regenerations = Array.from({ length: 100 }, (_, i) => `answer -${1002 + i}`).join(' ');
+  const { log, entries, reads } = logOf(`question:ada ${'step '.repeat(1000)} ${regenerations}`);
+  const turns = new Turns(log);
+  const askers = entries.slice(1001).flatMap((entry) => turns.of(entry ?? assert.fail()).askers);
+  assert.deepEqual([askers.length, reads()], [100, 1001 + 99 * 2]);
 });
 
 test('the beginning of a longer turn than one call reads is unknown', () => {
@@ -118,7 +125,7 @@ type Spelt = Readonly<Record<'role' | 'id' | 'parts', string>>;
 
 function isSameMessage(a: Spelt, b: Spelt): boolean {
   const keyOf = ({ role, parts }: Spelt) => contentKey(Buffer.from(role), Buffer.from(parts));
-  return mayShareId(a.id, b.id) && keyOf(a) === keyOf(b);
+  return mayShareId(idKey(Buffer.from(a.id)), idKey(Buffer.from(b.id))) && keyOf(a) === keyOf(b);
 }
 
 test('the same message may differ in spaces, escapes and the order of keys', () => {

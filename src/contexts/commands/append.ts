@@ -17,8 +17,8 @@ import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
 import { eraseReplacements } from './erase-replacements.ts';
 import { editAt } from '../records/window-history.ts';
 import { isOfModel } from '../window/floor.ts';
-import { originalsOf } from './people/original-authors.ts';
-import { copiesWrite, type Copy } from '../records/turns/copies.ts';
+import { withAuthorsOfRewound } from './people/original-authors.ts';
+import { isAnothersKey } from './people/keys-of-others.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { findLargeTexts } from '../records/large-texts.ts';
@@ -53,7 +53,7 @@ export function append(target: Target, command: CommandOf<'append'>): Outcome {
   const first = idempotency === null ? null : findAnswer(target, idempotency.key);
   if (idempotency !== null && first !== null) {
     const { digest, firstSeq, firstVersion, tokens, seqs, versions } = first;
-    if (!equalBytes(digest, idempotency.digest)) return refuse('idempotency_conflict');
+    if (!equalBytes(digest, idempotency.digest) || isAnothersKey(target, command, first)) return refuse('idempotency_conflict');
     return answer({ ok: true, type: 'append', firstSeq, firstVersion, tokens, replayed: true, ...(seqs.length === 0 ? {} : { seqs, versions }) });
   }
   if (header.status !== 'active') return refuse('context_tombstoned');
@@ -99,12 +99,9 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   const added: NewMessage[] = [];
   const ids = new Set<string>();
   const refused: { readonly seq: number; readonly id: string }[] = [];
-  const keepsAll = hasRule(target.commandFormat ?? 0, 'allCopiesKeepAuthors');
-  const originals = originalsOf(keepsAll ? { ...target, rows: hot } : target, command);
-  const copies: Copy[] = [];
-  const placed = command.messages.map((given, index): Placed | null => {
-    const original = originals[index];
-    const message = original === undefined ? given : { ...given, author: original.author };
+  // Only the originals tell whose the copies are, so a room restores even those that it is about to erase.
+  const messages = command.rewindTo === -1 ? command.messages : withAuthorsOfRewound(target, command, hot);
+  const placed = messages.map((message): Placed | null => {
     const id = textOf(message.idText);
     const seq = id === '' ? 0 : seqOfId(now.rows, context, message.idText);
     const isRepeated = ids.has(id);
@@ -115,7 +112,6 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
     const step = seq === 0 ? null : replaceMessage(now, seq, message);
     if (step === null) {
       added.push(message);
-      if (original !== undefined) copies.push({ original: original.seq, copy: header.lastSeq + added.length });
       return null;
     }
     take(step);
@@ -127,9 +123,7 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   const before = steps.every(({ isMetadata }) => isMetadata) ? now.header : header;
   const outcome = addMessages(steps.length === 0 ? target : now, { ...command, messages: added }, { before, answered: { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, now.header) } });
   if (!outcome.reply.ok) return outcome;
-  // A nameless answer may return without its question. Then only this link leads an erasure to it.
-  const links = keepsAll && !command.erase && copies.length > 0 ? [copiesWrite(target.rows, context, copies)] : [];
-  return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes, ...links], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
+  return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
 }
 
 interface Placed {

@@ -25,7 +25,6 @@ import { eraseAuthor, purgeOwned } from './people/erase-person.ts';
 import { withPeople } from './people/note-people.ts';
 import { forgetDepartures, withDepartures } from './people/note-departures.ts';
 import { withSkeletons } from './people/skeletons.ts';
-import { withLateAnswer } from './people/unfinished-answers.ts';
 import { callerIn } from '../records/people/callers.ts';
 import { isFenced, setFence } from '../records/people/erasure-fences.ts';
 import { copy } from './fork.ts';
@@ -51,7 +50,7 @@ import { withWrites } from '../window/window-items.ts';
 
 const CONTEXT_UNITS_MAX = 256;
 /** Each adds what a command means for the people in its context. */
-const FOLLOW_UPS = [withSkeletons, withPeople, withLateAnswer, withDepartures];
+const FOLLOW_UPS = [withSkeletons, withPeople, withDepartures];
 
 /**
  * Applies `command`. `stampMs` is the cluster's time when it was proposed, in milliseconds since the epoch; a context's time
@@ -100,7 +99,7 @@ function applyWithEffects(stored: Rows, stampMs: number, command: Exclude<RowsCo
   const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, { format: CALL_FORMAT, commandFormat: format }) });
   if (command.type === 'call_begin') return beginCall(begin(), command, format);
-  if (command.type === 'call_end') return endCall(begin(), command);
+  if (command.type === 'call_end') return endCall(begin(), command, format);
   if (command.type === 'ledger_add') return addToLedger(stored, command);
   const outcome = applyStep(stored, stampMs, command, { format, commandFormat: format });
   return mayHaveEffects(command, outcome) ? withEffects(begin(), { command, outcome, format }) : outcome;

@@ -26,6 +26,7 @@ import { answer, type Outcome, type Reply, type Target } from '../records/outcom
 import { callerIn, callerOf } from '../records/people/callers.ts';
 import type { Write } from '../records/tables.ts';
 import { withAuthorsOfCopies } from './people/original-authors.ts';
+import { withAskersOfDraft } from './people/unfinished-answers.ts';
 import { HotRows } from './restore-messages.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
 import { draftsWrite, draftWrite, newDraft, refuseEnded } from './drafts.ts';
@@ -128,7 +129,7 @@ function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | nu
   const refusal = keyRefusal(before, turn.idempotency) ?? turnRefusal(before.header, open, turn);
   if (refusal !== null) return refusal;
   const hot = new HotRows(before);
-  const authored = withAuthorsOfCopies({ ...before, rows: hot }, turn);
+  const authored = withAuthorsOfCopies({ ...before, commandFormat: format }, turn, hot);
   const needsOriginals =
     hasRule(format, 'allCopiesKeepAuthors') && before.config.ownership !== undefined;
   const missing = needsOriginals ? hot.refusal()?.reply : undefined;
@@ -224,7 +225,7 @@ function isWindowWhole({ header, config }: Target): boolean {
   return window.tokens <= messageRoom(config.policy, config.tokenBudget, header);
 }
 
-export function endCall(tx: Transaction, command: End): Outcome {
+export function endCall(tx: Transaction, command: End, format: number): Outcome {
   const { context } = tx;
   const { call, report, chunks, idempotency, takeBack } = command;
   const absence = absenceOf(tx.header);
@@ -236,7 +237,9 @@ export function endCall(tx: Transaction, command: End): Outcome {
   // A draft without readers goes at once. Else a third command would have to delete it.
   const hasReaders = chunks.length > 0 || draft.rowCount > 0;
   if (!hasReaders) discardCall(tx, call);
-  const reply = storeAnswer(tx, command, hasReaders);
+  const target = { ...tx.target(), commandFormat: format };
+  const answered = command.answer && withAskersOfDraft(target, draft, command.answer);
+  const reply = storeAnswer(tx, { ...command, answer: answered }, hasReaders);
   if (!reply.ok) return answer(reply);
   markAnswer(tx, command);
   const refusal = takeBack === null ? null : takeBackQuestion(tx, takeBack);

@@ -4,6 +4,7 @@
  * connected readers get the rest and a late writer learns what happened. Then its rows are deleted in steps.
  */
 import { append } from './append.ts';
+import { withAskersOfDraft } from './people/unfinished-answers.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { hasRule } from '../records/format-rules.ts';
@@ -94,7 +95,7 @@ export function finishDraft(target: Target, { draft: id, append: fields }: Comma
   const isRepeated = fields.idempotency !== null && findAnswer(target, fields.idempotency.key) !== null;
   // A repeated call gets its first answer.
   if (draft?.state !== 'open' && !isRepeated) return refuseEnded(draft);
-  const outcome = append(target, { type: 'append', context, ...fields });
+  const outcome = append(target, { type: 'append', context, ...(draft === null ? fields : withAskersOfDraft(target, draft, fields)) });
   const { reply } = outcome;
   if (draft?.state !== 'open' || !reply.ok || reply.type !== 'append') return outcome;
   const { writes, events } = close(target, id, draft, { state: 'finished', seq: reply.seqs?.[0] ?? reply.firstSeq, version: outcome.header?.version ?? header.version });

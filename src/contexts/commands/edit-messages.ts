@@ -79,7 +79,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const isMetadata = hasRule(target.format, 'metadataEdits') && hasSameContent(before, given);
   const idText = given.idText.length === 0 ? before.idText : given.idText;
   const editor = hasRule(target.commandFormat ?? 0, 'editsKeepAuthors') ? undefined : given.author;
-  const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText };
+  const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText, carried: row.carried };
   const version = header.version + 1;
   const calls = new CallTracker(rows, target, new Removals(rows, context));
   // A result must not be in the window without its call.

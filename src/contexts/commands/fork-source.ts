@@ -5,7 +5,7 @@ import type { CommandOf, ForkPlan } from '../records/commands.ts';
 import type { ContextConfig, ContextHeader, Rules } from '../records/context-record.ts';
 import { windowUpTo } from './edit-messages.ts';
 import { isCompacted } from './fork.ts';
-import { askersOfFork } from './people/forked-answers.ts';
+import { Originals } from './people/moved-answers.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
@@ -38,6 +38,8 @@ export interface ForkQuery {
   readonly metadata: Uint8Array | null;
   /** The copy gets an ownership even if the source has none. Needs POSITION_FORMAT. */
   readonly hasOwnership?: boolean;
+  /** The cluster has the rule `carriedAskers`. */
+  readonly carriesAskers?: boolean;
   /** The plan has `copiedSeq`. Requests always set it, also for nodes of earlier releases. */
   readonly isCounted?: boolean;
 }
@@ -75,12 +77,13 @@ export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row 
   const messages: Uint8Array[] = [];
   let bytes = 0;
   let windowsOf: ReturnType<typeof windowsOfCopy> | undefined;
-  const withAsker = askersOfFork({ rows, context: id, ownership: ownershipOf(source.config) }, version);
+  const originals = query.carriesAskers === true && header.removedCount > 0 ? new Originals({ rows, context: id, ownership: ownershipOf(source.config) }) : null;
   const left = minus(current, firstOf(current, fromSeq - 1));
   for (let i = 0; i < left.length; i += 2) {
     for (let at = left[i] ?? 0; at < (left[i + 1] ?? 0); at++) {
       const windows: CopiedMessage['windows'] = () => (windowsOf ??= windowsOfCopy(source, { seq, current, version }))(fromSeq + messages.length);
-      const row = mark({ seq: at, row: withAsker(at, storedMessage(rows, id, at, version)), followsGap: at > 1 && !holds(current, at - 1), windows });
+      const stored = storedMessage(rows, id, at, version);
+      const row = mark({ seq: at, row: originals?.rowToCopy(at, stored) ?? stored, followsGap: at > 1 && !holds(current, at - 1), windows });
       bytes += row.length;
       if (messages.length === MESSAGES_MAX || (bytes > COPY_BYTES_MAX && messages.length > 0)) return { type: 'copy', context: to, fromSeq, plan, rows: messages, isLast: false };
       messages.push(row);

@@ -8,6 +8,7 @@ import { incarnationOf, withRules } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedRow } from '../records/message.ts';
 import { erasedSeqs } from '../records/erasures.ts';
+import { skeletonToRestore } from './people/skeletons.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { decodeMessageRow } from '../records/message.ts';
 import { answer, refuse } from '../records/outcome.ts';
@@ -60,7 +61,8 @@ export class HotRows implements Rows {
 }
 
 /** Puts trimmed messages back. Skips those that are there already, and contents that an edit has replaced meanwhile. Without messages it postpones a refill. */
-export function restoreMessages({ rows, context, header, stampMs }: Target, { messages, erasedVersion }: CommandOf<'restore_messages'>): Outcome {
+export function restoreMessages(target: Target, { messages, erasedVersion }: CommandOf<'restore_messages'>): Outcome {
+  const { rows, context, header, stampMs } = target;
   if (messages.length > MESSAGES_MAX) return refuse('invalid_command');
   if (messages.length === 0 && header.rules !== undefined) {
     return { ...answer({ ok: true, type: 'restore_messages' }), header: withRules(header, { restoreAt: stampMs + ARCHIVE_RETRY_MS }) };
@@ -76,7 +78,7 @@ export function restoreMessages({ rows, context, header, stampMs }: Target, { me
     if (!isTrimmed({ ...header, untrimmed }, seq) || !isNewest(rows, context, seq, row)) continue;
     // It may have been read from the archive before it was erased there, or after a rollback.
     const isErased = holds(erased, seq);
-    writes.push({ table: 'message', context, key: seq, value: isErased ? erasedRow(row) : value });
+    writes.push({ table: 'message', context, key: seq, value: isErased ? erasedRow(row, skeletonToRestore(target, seq, row)) : value });
     untrimmed = withRange(untrimmed, seq, seq + 1);
   }
   const outcome = answer({ ok: true, type: 'restore_messages' });

@@ -12,9 +12,9 @@
  * are the messages of a room's earlier speakers, unless the draft is theirs: such a bystander may
  * edit her post without stopping an answer. Her erasure does stop it (people/unfinished-answers.ts).
  */
-import { equalBytes, textOf } from '../../base/codec.ts';
+import { equalBytes } from '../../base/codec.ts';
 import { seqsOf } from '../../base/seq-ranges.ts';
-import { contentKey, isSameId } from '../../messages/turns.ts';
+import { contentKey, idKey } from '../../messages/turns.ts';
 import type { Command } from '../records/commands.ts';
 import { listDrafts, readDraft, type Asked } from '../records/draft-rows.ts';
 import { hasRule } from '../records/format-rules.ts';
@@ -150,7 +150,7 @@ function movedTo(tx: Transaction, newestFirst: readonly NewMessage[], format: nu
 /** Also if neither has one. */
 function hasSameId(a: NewMessage, b: NewMessage, format: number): boolean {
   if (equalBytes(a.idText, b.idText)) return true;
-  return hasRule(format, 'sameAsJson') && isSameId(textOf(a.idText), textOf(b.idText));
+  return hasRule(format, 'sameAsJson') && idKey(a.idText) === idKey(b.idText);
 }
 
 /** A client that writes a message back may respell its JSON. */

@@ -39,6 +39,12 @@ export function erasuresOf(rows: Rows, context: string): readonly ErasedRange[] 
   return decodeErasures(rows.get('purging', context, '')) ?? [];
 }
 
+/** What a message keeps once the erasures under way are done. Undefined if none of them says. */
+export function pendingKeeps(pending: readonly ErasedRange[], seq: number): Keeps | undefined {
+  const covering = pending.filter(({ fromSeq, endSeq }) => fromSeq <= seq && seq < endSeq);
+  return covering.some(({ keeps }) => keeps === 'kind') ? 'kind' : covering[0]?.keeps;
+}
+
 const ERASED = row(ASCENDING);
 
 /**

@@ -97,6 +97,12 @@ const FIRST_FORMAT = {
   allCopiesKeepAuthors: TURN_FORMAT,
   /** A nameless draft belongs to all its askers (commands/people/unfinished-answers.ts). */
   draftsOfAllAskers: TURN_FORMAT,
+  /** A nameless answer that is stored elsewhere keeps its askers (commands/people/moved-answers.ts). */
+  carriedAskers: TURN_FORMAT,
+  /** A step of her erasure also takes the answers that came after its read (erase-person.ts). */
+  erasureOfUnread: TURN_FORMAT,
+  /** Another person's Idempotency-Key is a conflict (commands/people/keys-of-others.ts). */
+  keysOfOnePerson: TURN_FORMAT,
   /** An erased message keeps its kind, and a question its author (commands/people/skeletons.ts). */
   skeletons: TURN_FORMAT,
 } as const;
@@ -106,4 +112,8 @@ export type Rule = keyof typeof FIRST_FORMAT;
 /** `format`: that of the encoded command. */
 export function hasRule(format: number, rule: Rule): boolean {
   return format >= FIRST_FORMAT[rule];
+}
+
+export function firstFormatOf(rule: Rule): number {
+  return FIRST_FORMAT[rule];
 }

@@ -14,7 +14,7 @@ export {
   unarchivedHeader,
 } from './archive/archive-marks.ts';
 export * from './attachments.ts';
-export { erasedSeqs, type Keeps } from './erasures.ts';
+export { erasedSeqs, erasuresOf, pendingKeeps, type Keeps } from './erasures.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';
 export * from './calls/ledger.ts';

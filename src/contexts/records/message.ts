@@ -3,10 +3,10 @@
  * never parses any. Text from clients stays the bytes that came in (`…Text`: UTF-8 JSON text), and answers copy it.
  */
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
-import { list, oneOf, Reader, record, STRING, Writer } from '../../base/codec.ts';
+import { BOOL, list, oneOf, Reader, record, STRING, Writer } from '../../base/codec.ts';
 import type { Codec } from '../../base/codec.ts';
 import { PartRole } from '../../messages/tool-parts.ts';
-import { KINDS as TURN_KINDS, type Kind } from '../../messages/turns.ts';
+import { KINDS as TURN_KINDS, type Askers, type Kind } from '../../messages/turns.ts';
 
 export { PartRole };
 
@@ -123,6 +123,8 @@ export interface NewMessage {
   readonly givenMs?: number | undefined;
   /** The person whom its request named. Needs POSITION_FORMAT. */
   readonly author?: string | undefined;
+  /** Only rows have it, and no command (commands/people/moved-answers.ts). Needs TURN_FORMAT. */
+  readonly carried?: Askers | undefined;
 }
 
 /** Whether these milliseconds since the epoch are in the years 1 to 9999. */
@@ -258,6 +260,7 @@ export interface MessageRow extends Omit<StoredWith, 'links'> {
   readonly writtenMs: number;
   /** '': none. */
   readonly author: string;
+  readonly carried?: Askers;
   readonly tokens: number;
   readonly tokensGiven: boolean;
   readonly roleKind: RoleKind;
@@ -285,7 +288,10 @@ const FORMAT_TWO_TIMES = 2;
 /** Added to either format if an author follows the times. */
 const WITH_AUTHOR = 4;
 /** Added if a skeleton follows instead. */
-const WITH_SKELETON = 8;
+export const WITH_SKELETON = 8;
+/** Added if carried askers follow. */
+const WITH_CARRIED = 16;
+const CARRIED: Codec<Askers> = record({ askers: list(STRING), hasUnknown: BOOL });
 const SKELETON: Codec<Skeleton> = record({ kind: oneOf(...TURN_KINDS), author: STRING });
 const TOKENS_GIVEN = 8;
 const BEGINS_TURN = 16;
@@ -295,11 +301,11 @@ const ERASED = 128;
 const ROLE_KINDS = Object.values(RoleKind);
 
 export function encodeMessageRow(message: NewMessage, stored: StoredWith): Uint8Array {
-  const { roleKind, parts, tokensGiven, author = '' } = message;
+  const { roleKind, parts, tokensGiven, author = '', carried } = message;
   const texts = [message.roleText, message.idText, message.partsText, message.metadataText];
   const writer = new Writer(texts.reduce((sum, text) => sum + text.length, 64 + author.length + parts.length * 24 + stored.links.length * 16));
   const { stampMs, writtenMs = stampMs } = stored;
-  writer.byte((stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES) | (author === '' ? 0 : WITH_AUTHOR) | (stored.skeleton === undefined ? 0 : WITH_SKELETON));
+  writer.byte((stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES) | (author === '' ? 0 : WITH_AUTHOR) | (stored.skeleton === undefined ? 0 : WITH_SKELETON) | (carried === undefined ? 0 : WITH_CARRIED));
   const calls = parts.some(({ role }) => role === PartRole.call);
   writer.byte(roleKind | (tokensGiven ? TOKENS_GIVEN : 0) | (beginsTurn(roleKind, parts) ? BEGINS_TURN : 0) | (calls ? CALLS : 0) | (stored.edit === undefined ? 0 : EDITED) | (stored.isErased === true ? ERASED : 0));
   writer.uint(stored.version);
@@ -307,6 +313,7 @@ export function encodeMessageRow(message: NewMessage, stored: StoredWith): Uint8
   if (stampMs !== writtenMs) writer.double(stampMs);
   if (author !== '') writer.string(author);
   if (stored.skeleton !== undefined) SKELETON.write(writer, stored.skeleton);
+  if (carried !== undefined) CARRIED.write(writer, carried);
   writer.uint(message.tokens);
   writer.uint(stored.windowTokens);
   writer.uint(stored.windowCount);
@@ -336,9 +343,9 @@ export function decodeMessageRow(bytes: Uint8Array | undefined): MessageRow | nu
   return bytes === undefined ? null : decode(bytes, true);
 }
 
-/** Whether the row of a message has an author, without decoding it. */
-export function hasAuthor(bytes: Uint8Array): boolean {
-  return ((bytes[0] ?? 0) & WITH_AUTHOR) !== 0;
+/** Whether the row of a message has an author or carried askers, without decoding it. */
+export function namesPeople(bytes: Uint8Array): boolean {
+  return ((bytes[0] ?? 0) & (WITH_AUTHOR | WITH_CARRIED)) !== 0;
 }
 
 /** Decodes a row that was cut off before its texts, at `roleStart`. The offsets of the texts are those in the whole row. */
@@ -348,13 +355,14 @@ export function decodeMessageHead(head: Uint8Array): MessageRow | null {
 
 function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const reader = new Reader(bytes);
-  const format = reader.byte() & ~(WITH_AUTHOR | WITH_SKELETON);
+  const format = reader.byte() & ~(WITH_AUTHOR | WITH_SKELETON | WITH_CARRIED);
   const flags = reader.byte();
   const version = reader.uint();
   const writtenMs = reader.uint();
   const stampMs = format === FORMAT_TWO_TIMES ? reader.double() : writtenMs;
-  const author = hasAuthor(bytes) ? reader.string() : '';
+  const author = ((bytes[0] ?? 0) & WITH_AUTHOR) === 0 ? '' : reader.string();
   const skeleton = ((bytes[0] ?? 0) & WITH_SKELETON) === 0 ? undefined : SKELETON.read(reader);
+  const carried = ((bytes[0] ?? 0) & WITH_CARRIED) === 0 ? undefined : { carried: CARRIED.read(reader) };
   const tokens = reader.uint();
   const windowTokens = reader.uint();
   const windowCount = reader.uint();
@@ -388,6 +396,7 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
     windowTokens,
     windowCount,
     ...edit,
+    ...carried,
     ...((flags & ERASED) === 0 ? {} : { isErased: true, ...(skeleton && { skeleton }) }),
     linkCount,
     linksStart,
@@ -423,6 +432,7 @@ export function messageOf(row: MessageRow): NewMessage {
     tokens,
     tokensGiven,
     ...(row.author !== '' && { author: row.author }),
+    ...(row.carried && { carried: row.carried }),
   };
 }
 

@@ -3,7 +3,7 @@
  * written, and the nameless ones of which she is an asker. src/messages/turns.ts has the rules.
  */
 import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
-import { turnAt, type Entry, type KnownTurn, type Log, type Turn } from '../../messages/turns.ts';
+import { Turns, type Entry, type KnownTurn, type Log, type Turn } from '../../messages/turns.ts';
 import type { MessageRow } from '../records/message.ts';
 import { StoredLog, type LogSource } from '../records/turns/stored-log.ts';
 
@@ -16,6 +16,10 @@ const OTHER = 'other';
 export interface AuthoredCursor {
   readonly seq: number;
   readonly known?: KnownTurn | undefined;
+  /** She is among those who asked last. A node of 0.4.0 reads the next page by these two. */
+  readonly hasAsked?: boolean;
+  /** An answer has followed their questions. */
+  readonly isAnswered?: boolean;
 }
 
 export interface AuthoredQuery {
@@ -36,9 +40,9 @@ export interface AuthoredPage {
   readonly unsure: SeqRanges;
   /** Her erased questions, which still have her id. */
   readonly erased: SeqRanges;
-  /** Of the messages that are not hers, some name nobody. */
+  /** Some messages that are not hers name nobody, and are no answers to a named person. */
   readonly hasNameless: boolean;
-  /** Some of those are no system prompts. */
+  /** Some messages that are not hers name nobody, and are no system prompts. */
   readonly hasPosts: boolean;
   readonly next: AuthoredCursor | null;
 }
@@ -47,21 +51,21 @@ type Match = (person: string) => boolean;
 type Verdict = 'hers' | 'unsure' | 'not hers';
 
 export function authoredPage(source: Source, { person, from }: AuthoredQuery): AuthoredPage {
-  return new Scan(source, (author) => author === person).page(from);
+  return new Scan(source, from, (author) => author === person).page();
 }
 
 /** The same for all other people together. */
 export function othersPage(source: Source, { person, from }: AuthoredQuery): AuthoredPage {
-  return new Scan(source, (author) => author !== '' && author !== person).page(from);
+  return new Scan(source, from, (author) => author !== '' && author !== person).page();
 }
 
 class Scan {
   readonly #source: Source;
   readonly #matches: Match;
   readonly #stored: StoredLog;
-  /** The stored log with SOUGHT or OTHER for each name. */
-  readonly #log: Log;
-  #known: KnownTurn | undefined;
+  /** Of the stored log with SOUGHT or OTHER for each name. */
+  readonly #turns: Turns;
+  #cursor: AuthoredCursor;
   readonly #found = {
     seqs: [] as SeqRanges,
     unsure: [] as SeqRanges,
@@ -70,30 +74,36 @@ class Scan {
     hasPosts: false,
   };
 
-  constructor(source: Source, matches: Match) {
+  constructor(source: Source, from: AuthoredCursor | null, matches: Match) {
     const stored = new StoredLog(source);
     this.#source = source;
     this.#matches = matches;
     this.#stored = stored;
-    this.#log = {
-      at: (seq) => this.#labelled(stored.at(seq)),
+    this.#cursor = from ?? { seq: 1 };
+    const log: Log = {
+      at: (seq) => {
+        const entry = stored.at(seq);
+        return entry && this.#labelled(entry);
+      },
       isCurrentAt: (seq, version) => stored.isCurrentAt(seq, version),
       currentBefore: (seq, version) => stored.currentBefore(seq, version),
     };
+    this.#turns = new Turns(log, from?.known);
   }
 
-  page(from: AuthoredCursor | null): AuthoredPage {
+  page(): AuthoredPage {
     const { lastSeq } = this.#source;
-    const first = from?.seq ?? 1;
+    const first = this.#cursor.seq;
     const end = Math.min(first + PAGE, lastSeq + 1);
-    this.#known = from?.known;
     for (let seq = first; seq < end; seq++) this.#visit(seq);
-    return { ...this.#found, next: end > lastSeq ? null : { seq: end, known: this.#known } };
+    return { ...this.#found, next: end > lastSeq ? null : { ...this.#cursor, seq: end } };
   }
 
-  #labelled(entry: Entry | null): Entry | null {
-    if (entry === null || entry.author === '') return entry;
-    return { ...entry, author: this.#matches(entry.author) ? SOUGHT : OTHER };
+  #labelled(entry: Entry): Entry {
+    const label = (name: string): string => (this.#matches(name) ? SOUGHT : name && OTHER);
+    const { author, carried } = entry;
+    const labelled = carried && { ...carried, askers: [...new Set(carried.askers.map(label))] };
+    return { ...entry, author: label(author), carried: labelled };
   }
 
   #visit(seq: number): void {
@@ -104,27 +114,38 @@ class Scan {
       if (this.#namesHer(seq, row)) found.erased = withRange(found.erased, seq, seq + 1);
       return;
     }
-    const entry = this.#stored.entryOf(seq, row);
-    if (entry === null) return;
-    const verdict = this.#verdictOf(entry);
+    const stored = this.#stored.entryOf(seq, row);
+    if (stored === null) return;
+    const entry = this.#labelled(stored);
+    const turn = needsAskers(entry) ? this.#turns.of(entry) : null;
+    const verdict = this.#verdictOf(entry, turn);
     const hasHerEdit = verdict === 'not hers' && this.#namesHer(seq, row);
     this.#add(seq, hasHerEdit ? 'unsure' : verdict);
+    this.#advance(entry, turn);
+
     if (verdict === 'hers' || entry.author !== '') return;
-    found.hasNameless = true;
     found.hasPosts ||= entry.kind !== 'prompt';
+    const answersOthers = entry.kind !== 'post' && turn?.askers.join() === OTHER;
+    found.hasNameless ||= !answersOthers;
+  }
+
+  #advance({ seq, kind, author }: Entry, turn: Turn | null): void {
+    const before = this.#cursor;
+    const known = turn === null ? before.known : { seq, turn };
+    const isWaiting = before.hasAsked === true && before.isAnswered !== true;
+    const hasAsked = kind === 'question' ? author === SOUGHT || isWaiting : before.hasAsked;
+    const isAnswered = kind === 'prompt' ? before.isAnswered : kind === 'answer';
+    this.#cursor = { seq, known, hasAsked: hasAsked === true, isAnswered: isAnswered === true };
   }
 
   #namesHer(seq: number, row: MessageRow): boolean {
     return this.#stored.namesOf(seq, row).some(this.#matches);
   }
 
-  #verdictOf(entry: Entry): Verdict {
-    const { seq, kind, author } = entry;
-    if (author !== '') return this.#matches(author) ? 'hers' : 'not hers';
-    if (kind === 'question' || kind === 'prompt') return 'not hers';
-    const turn = turnAt(this.#log, entry, this.#known);
-    this.#known = { seq, turn };
-    if (this.#isAsker(turn)) return kind === 'post' ? 'unsure' : 'hers';
+  #verdictOf({ kind, author, carried }: Entry, turn: Turn | null): Verdict {
+    if (turn === null) return author === SOUGHT ? 'hers' : 'not hers';
+    const mayBeBackends = kind === 'post' && carried === undefined;
+    if (this.#isAsker(turn)) return mayBeBackends ? 'unsure' : 'hers';
     return turn.hasUnknown || turn.doubtful.includes(SOUGHT) ? 'unsure' : 'not hers';
   }
 
@@ -139,4 +160,10 @@ class Scan {
     if (verdict !== 'not hers') found.seqs = withRange(found.seqs, seq, seq + 1);
     if (verdict === 'unsure') found.unsure = withRange(found.unsure, seq, seq + 1);
   }
+}
+
+/** Whatever a draft has stored is its answer, so any message that carries askers is theirs. */
+function needsAskers({ kind, author, carried }: Entry): boolean {
+  if (author !== '') return false;
+  return carried !== undefined || (kind !== 'question' && kind !== 'prompt');
 }

@@ -135,7 +135,7 @@ function withEqualTexts(known: Copies, { originals, added }: Candidates): Copies
     const queue = byKey.get(key) ?? [];
     const original = sources[queue.at(-1)?.owner ?? -1];
     if (original === undefined) return [];
-    if (!mayShareId(idTextOf(original), idTextOf(added[index]))) return [];
+    if (!mayShareId(original.id ?? '', added[index]?.id ?? '')) return [];
     queue.pop();
     return [{ index, seq: original.seq }];
   });
@@ -145,10 +145,6 @@ function withEqualTexts(known: Copies, { originals, added }: Candidates): Copies
 function sharesText(a: ItemMessage, b: ItemMessage): boolean {
   const keys = new Set(keysOf([a]).map(({ key }) => key));
   return keysOf([b]).some(({ key }) => keys.has(key));
-}
-
-function idTextOf(message: ItemMessage | undefined): string {
-  return message?.id ? JSON.stringify(message.id) : '';
 }
 
 /** The receipt of an answer has the words of all its spoken choices, so it is the original of each. */

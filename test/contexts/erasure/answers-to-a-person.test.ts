@@ -7,7 +7,7 @@ import { leftoversTerm, ownershipOf, ROOM_FORMAT } from '../../../src/contexts/i
 import type { AuthoredCursor, Command, NewMessage } from '../../../src/contexts/index.ts';
 import { append, assistant, call, finishDraft, message } from '../../support/contexts-fixture.ts';
 import { result, text, tool, user } from '../../support/contexts-fixture.ts';
-import { begin } from '../marks/calls.ts';
+import { begin, end } from '../marks/calls.ts';
 import { current, edit, erase, runRestoring, withId } from '../models/edits.ts';
 import { by, DONE, openDraft, Store } from '../models/people.ts';
 
@@ -30,13 +30,16 @@ class Room extends Store {
     return this;
   }
 
-  scan(person: string) {
+  get source() {
     const ownership = ownershipOf(this.configOf('c'));
-    const source = { rows: this, context: 'c', lastSeq: this.head.lastSeq, ownership };
+    return { rows: this, context: 'c', lastSeq: this.head.lastSeq, ownership };
+  }
+
+  scan(person: string) {
     const found = { unsure: [] as number[], erased: [] as number[] };
     let from: AuthoredCursor | null = null;
     do {
-      const page = authoredPage(source, { person, from });
+      const page = authoredPage(this.source, { person, from });
       found.unsure.push(...seqsOf(page.unsure));
       found.erased.push(...seqsOf(page.erased));
       from = JSON.parse(JSON.stringify(page.next)) as AuthoredCursor | null;
@@ -77,7 +80,7 @@ const only = (...hers: number[]) => ({ hers, unsure: [], erased: [] });
 describe('a stored answer', () => {
   test('after a rewind is of the question that it follows', () => {
     const room = Room.after('ada', 'bob');
-    room.do('', append([assistant(), assistant()], { rewindTo: 1 }));
+    room.do('', append([assistant(text('A')), assistant(text('B'))], { rewindTo: 1 }));
     assert.deepEqual([room.scan('ada'), room.scan('bob')], [only(1, 2, 5, 6), only(3, 4)]);
   });
 
@@ -136,10 +139,28 @@ describe('a stored answer', () => {
     assert.ok(room.isNamedFor('ada'));
   });
 
-  test('gets its asker as its author in a fork that lacks her question', () => {
-    const room = Room.after('bob', 'ada', 'cy').do('', edit(3, null)).fork('', null);
-    assert.equal(room.authors('f'), 'bob - ada cy -');
-    assert.equal(room.shares('f'), 'part part part');
+  test('stays that of all its askers in a fork that lacks their questions', () => {
+    const room = Room.after('cy').say('ada').say('bob').say('', assistant());
+    room.do('', edit(3, null)).do('', edit(4, null)).fork('', null);
+    const shares = ['ada', 'bob', 'cy'].map((person) => room.seqsOf(person, 'f'));
+    assert.deepEqual([room.shares('f'), shares], ['part part part', [[3], [3], [1, 2]]]);
+  });
+
+  test("to another person is no reason to name the room at its first asker's erasure", () => {
+    const hasNameless = (room: Room) =>
+      authoredPage(room.source, { person: 'ada', from: null }).hasNameless;
+    assert.equal(hasNameless(Room.after('ada', 'bob')), false);
+    assert.equal(hasNameless(Room.after('ada', '')), true);
+    assert.equal(hasNameless(Room.after('ada', 'bob').say('', message('notice', [text()]))), true);
+  });
+
+  test('at the beginning of a page is found by the cursor that 0.4.0 reads', () => {
+    const room = Room.after(...Array<string>(127).fill('bob'))
+      .say('ada')
+      .say('cy')
+      .say('', assistant());
+    const { next } = authoredPage(room.source, { person: 'ada', from: null });
+    assert.partialDeepStrictEqual(next, { seq: 257, hasAsked: true, isAnswered: false });
   });
 });
 
@@ -157,6 +178,12 @@ describe('after an erasure', () => {
     const room = Room.after('bob', 'ada').do('', edit(3, null, { erase: true }));
     await room.forget('ada');
     assert.deepEqual([current(room), room.hasBytesOf('ada')], [[1, 2], false]);
+  });
+
+  test('of her question, emptying the room leaves no id in its row', async () => {
+    const room = await Room.after('bob', 'ada').moderate(3);
+    await erase(room.do('', { type: 'clear', context: 'c' }));
+    assert.equal(decodeMessageRow(room.get('message', 'c', 3))?.skeleton, undefined);
   });
 
   test('of an answer, the next answer does not become that of its asker', async () => {
@@ -206,10 +233,20 @@ describe('a draft', () => {
     assert.deepEqual(await openAfter(room(), 'bob'), []);
   });
 
-  test('that is finished in a later turn makes her erasure name the room', async () => {
+  test('that is finished in a later turn stays hers, and is that of the later asker too', async () => {
     const room = Room.after('cy').say('ada').do('', openDraft('a')).say('', assistant());
     room.say('bob').do('', finishDraft('a', [assistant()]));
-    assert.ok((await room.forget('ada')).isNamedFor('ada'));
+    assert.deepEqual([room.scan('ada'), room.scan('bob')], [only(3, 4, 6), only(5, 6)]);
+    await room.do('', edit(6, assistant(text('Corrected')))).forget('ada');
+    assert.deepEqual([current(room), room.hasBytesOf('ada')], [[1, 2, 5], false]);
+  });
+
+  test('of a model call that ends in a later turn stays hers', () => {
+    const room = Room.after('cy').say('ada');
+    const command = begin('c', room.head.version);
+    room.do('', { ...command, turn: { ...(command.turn ?? assert.fail()), append: null } });
+    room.say('', assistant()).say('bob').do('', end('c', []));
+    assert.deepEqual(room.scan('ada'), only(3, 4, 6));
   });
 
   test("that is finished after another's question is erased, and names no room", async () => {
@@ -239,10 +276,20 @@ describe('a message that a rewind stores again', () => {
     assert.equal(room.authors(), 'cy - bob ada ada bob');
   });
 
-  test('is erased with its original, although it is an answer without its question', async () => {
-    const room = posted(user()).say('', assistant(text('For Bob')));
-    await room.do('ada', again([assistant(text('For Bob'))])).forget('bob');
-    assert.deepEqual(current(room), [1, 2]);
+  test("stays its askers' although it is an answer without its question", async () => {
+    const ANSWER = assistant(text('For Bob'));
+    const asCall = (room: Room): Command => {
+      const command = begin('c', room.head.version);
+      const copy = { append: again([ANSWER]), copies: [{ index: 0, seq: 4 }] };
+      return { ...command, turn: { ...(command.turn ?? assert.fail()), ...copy } };
+    };
+    for (const store of [() => again([ANSWER]), () => again([ANSWER], { erase: true }), asCall]) {
+      const room = posted(user()).say('', ANSWER);
+      room.do('ada', store(room));
+      assert.deepEqual(room.scan('cy'), only(1, 2));
+      await room.forget('bob');
+      assert.deepEqual([current(room), room.hasBytesOf('bob')], [[1, 2], false]);
+    }
   });
 
   /** Only the archive has the first messages. */
@@ -268,6 +315,15 @@ describe('a message that a rewind stores again', () => {
     return { room, archive: build() };
   }
 
+  test('finds an erased question as hers after it has returned from the archive', async () => {
+    const { room, archive } = trimmed();
+    for (const each of [room, archive]) await each.moderate(3);
+    const messages = [{ seq: 3, row: archive.get('message', 'c', 3) ?? assert.fail() }];
+    const { erasedVersion } = room.head;
+    room.run({ type: 'restore_messages', context: 'c', messages, erasedVersion });
+    assert.deepEqual(room.scan('bob').erased, [3]);
+  });
+
   test('keeps its author if only the archive has the original', () => {
     const { room, archive } = trimmed();
     assert.ok(runRestoring(room, archive, again([says('IBAN')], { rewindTo: 0 })).reply.ok);
@@ -282,4 +338,16 @@ describe('a message that a rewind stores again', () => {
     assert.ok(runRestoring(room, archive, { ...command, turn }).reply.ok);
     assert.equal(room.authors().split(' ').at(-1), 'bob');
   });
+});
+
+test("an append with another person's key is no retry, and her own still is", () => {
+  const room = Room.after('cy');
+  const keyed = (person: string) => room.send(person, append(by(person, [user()]), { key: 'k' }));
+  assert.deepEqual(['ada', 'bob', 'ada', ''].map(keyed), [
+    'ok',
+    'idempotency_conflict',
+    'ok',
+    'ok',
+  ]);
+  assert.equal(room.authors(), 'cy - ada');
 });

@@ -6,6 +6,7 @@ import {
   authoredPage,
   copyCommand,
   decodeTerm,
+  hasRule,
 } from '../../../src/contexts/index.ts';
 import { ownershipOf, personHash, personTerm, shareOf } from '../../../src/contexts/index.ts';
 import type { AuthoredCursor, Command, NewMessage } from '../../../src/contexts/index.ts';
@@ -37,7 +38,12 @@ export class Store extends MemoryRows {
   fork(person: string, metadata: object | null): this {
     const source = { rows: this, id: 'c', header: this.head, config: this.configOf('c') };
     const query = { to: 'f', atSeq: null, version: null, fromSeq: 1, hasOwnership: true };
-    const command = copyCommand(source, { ...query, metadata: metadata && json(metadata) });
+    const carriesAskers = hasRule(this.format, 'carriedAskers');
+    const command = copyCommand(source, {
+      ...query,
+      carriesAskers,
+      metadata: metadata && json(metadata),
+    });
     assert.equal('ok' in command ? command.code : this.send(person, command), 'ok');
     return this;
   }

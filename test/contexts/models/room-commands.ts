@@ -35,7 +35,7 @@ const anyMaking = fc.oneof<fc.MaybeWeightedArbitrary<Making>[]>(
   {
     weight: 6,
     arbitrary: anyMessages.map((messages) => (person) => ({
-      ...append(by(person, messages), { upsert: true }),
+      ...append(by(person, messages), messages.length === 2 ? { key: 'k' } : { upsert: true }),
       create: {},
     })),
   },

@@ -5,10 +5,10 @@ import { encodeConfig } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { kindOfRow, knownKindOf } from '../../records/turns/message-kinds.ts';
-import { decodeMessageRow, hasAuthor, type MessageRow } from '../../records/message.ts';
+import { decodeMessageRow, namesPeople, type MessageRow } from '../../records/message.ts';
 import { indexWrites } from '../../records/metadata-index.ts';
 import type { Outcome, Target } from '../../records/outcome.ts';
-import { personOf, type Ownership } from '../../records/people/ownership.ts';
+import { carriedBy, personOf, type Ownership } from '../../records/people/ownership.ts';
 import type { Rows, Table, Write } from '../../records/tables.ts';
 
 const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replacement']);
@@ -64,7 +64,7 @@ export function senderOf({ command }: Applied): string {
 }
 
 export function isAuthored(write: Write): boolean {
-  return MESSAGE_TABLES.has(write.table) && write.value !== null && hasAuthor(write.value);
+  return MESSAGE_TABLES.has(write.table) && write.value !== null && namesPeople(write.value);
 }
 
 /** The messages that the command has added to the end of the log. */
@@ -101,12 +101,14 @@ export function hadQuestion(change: Change): boolean {
   return false;
 }
 
-/** The authors of the messages that the command has stored, in their order. */
+/** The authors and carried askers of the messages that the command has stored, in their order. */
 export function writersOf(change: Change, ownership: Ownership): string[] {
   const writers = new Set<string>();
   for (const write of change.outcome.writes) {
     const row = isAuthored(write) ? decodeMessageRow(write.value ?? undefined) : null;
-    if (row !== null) writers.add(personOf(row, ownership));
+    if (row === null) continue;
+    if (row.author !== '') writers.add(personOf(row, ownership));
+    for (const asker of carriedBy(row, ownership)) writers.add(asker);
   }
   return [...writers];
 }

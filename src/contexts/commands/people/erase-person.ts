@@ -94,10 +94,10 @@ export function eraseAuthor(tx: Transaction, command: Step, format: number): Out
     return answer(progress(false));
   if (before.status === 'tombstoned') tx.run({ type: 'undelete', context });
 
-  // Both need her questions, which lose her name in this step.
-  const hasAllAskers = hasRule(format, 'draftsOfAllAskers');
-  const step = hasAllAskers ? withUnreadMessages(tx.target(), command) : command;
-  if (hasAllAskers) endDrafts(tx, namelessDraftsOf(tx.target(), person));
+  // Her newest answers and drafts are found by her questions, so they are sought before those go.
+  const takesUnread = hasRule(format, 'erasureOfUnread');
+  const step = takesUnread ? withUnreadMessages(tx.target(), command) : command;
+  if (hasRule(format, 'draftsOfAllAskers')) endDrafts(tx, namelessDraftsOf(tx.target(), person));
 
   for (const seq of step.seqs) {
     if (isErasedAlready(tx, seq, format)) continue;
@@ -116,17 +116,17 @@ export function eraseAuthor(tx: Transaction, command: Step, format: number): Out
 }
 
 /**
- * The step with the answers to her that were stored after the proposer's read. They follow that
- * read at once, so one page has them. Those that are too many for a step become leftovers.
+ * The step with the answers to her that were stored after the proposer's read. If they are too
+ * many for a step, or her turn goes on beyond one page, the context is listed among her leftovers.
  */
 function withUnreadMessages({ rows, context, header, config }: Target, step: Step): Step {
   const { lastSeq } = header;
   const isUnread = (seq: number): boolean => versionOfSeq(rows, context, seq) > step.readVersion;
   const from = { seq: firstWhere(1, lastSeq + 1, isUnread) };
   const source = { rows, context, lastSeq, ownership: ownershipOf(config) };
-  const { seqs, unsure } = authoredPage(source, { person: step.person, from });
+  const { seqs, unsure, next } = authoredPage(source, { person: step.person, from });
   const hers = seqsOf(minus(minus(seqs, unsure), erasedSeqs(rows, context)));
-  const hasLeftovers = unsure.length > 0 || hers.length > ERASED_AT_ONCE;
+  const hasLeftovers = unsure.length > 0 || hers.length > ERASED_AT_ONCE || next?.hasAsked === true;
   const all = [...hers.slice(-ERASED_AT_ONCE).toReversed(), ...step.seqs];
   return { ...step, seqs: all, ...(hasLeftovers && { hasLeftovers }) };
 }

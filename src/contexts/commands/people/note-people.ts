@@ -152,7 +152,7 @@ function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> 
   const former = formerOwnerOf(change, decision);
   const sender = senderOf(change);
   const hasRoomRules = hasRule(change.format, 'roomOwners');
-  // The log has the id of the sender, and only an erasure in this context removes it.
+  // The Raft log has the sender's id. Only an erasure in this context cleans it, so she is listed.
   const isVisit = hasRoomRules
     ? change.command.type !== 'repeat_history' && sender !== merged
     : change.command.type === 'copy';
@@ -173,13 +173,15 @@ function formerOwnerOf(change: Change, { earlier, decided, merged }: Decision): 
   const { command, format, header, headerBefore } = change;
   const { owner, basis, asker = '' } = earlier;
   if (hasRule(format, 'roomOwners') && owner === '') {
-    // A vote has made it shared before her claim, or before its fork.
+    // The context has no owner, because somebody else has voted in it. Its nameless messages may still
+    // be those of the person who now repeats its history, or of the only asker in a fork's source.
     if (command.type === 'repeat_history') return senderOf(change);
     return command.type === 'copy' && headerBefore === undefined ? asker : '';
   }
   if (owner === decided.owner || owner === merged) return '';
   if (basis !== 'history') return owner;
-  // Her claim was a guess, which only a further message or another claim refutes.
+  // She owned it only because her request had the same history. If it now gets another owner or a
+  // further message, it was somebody else's chat, and has no words of hers.
   const isRefuted = decided.owner !== '' || header.lastSeq !== headerBefore?.lastSeq;
   return hasRule(format, 'roomOwners') && !isRefuted ? owner : '';
 }
@@ -202,6 +204,8 @@ function noteAuthors(
     if (!hasRule(change.format, 'authorTraces')) return noteAuthor(change, { person, kind });
     const isSender = person === senderOf(change);
     const isCreator = isSender && change.headerBefore === undefined;
+    // The erasure of an opener names the context if it has a title, or a nameless prompt or post:
+    // a backend may have made them of her words (records/people/leftovers.ts, window/authored.ts).
     const traces = {
       isOpener: kind === 'formerOwner' || isCreator || person === firstAsker,
       hasSetMetadata: isSender && change.command.type === 'put' && changesMetadata(change),

@@ -2,10 +2,9 @@
  * A program that sends a whole history stores the words of others again, after a rewind or as
  * copies. They stay their author's, or the erasure of that person would miss them.
  */
-import { textOf } from '../../../base/codec.ts';
 import { seqsOf } from '../../../base/seq-ranges.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
-import { contentKey, isSameId, mayShareId } from '../../../messages/turns.ts';
+import { contentKey, idKey, mayShareId } from '../../../messages/turns.ts';
 import type { CommandOf, TurnChanges } from '../../records/commands.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { LargeTexts } from '../../records/large-texts.ts';
@@ -13,72 +12,89 @@ import { decodeMessageRow, messageOf, type NewMessage } from '../../records/mess
 import type { Target } from '../../records/outcome.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
 import { Removals } from '../../records/past-messages.ts';
+import type { Rows } from '../../records/tables.ts';
 import { bytesKey } from './earlier-rules.ts';
+import { Originals } from './moved-answers.ts';
 
 /** Bytes of large texts that one command reads. Further ones are compared by their digests. */
 const LARGE_BYTES_MAX = 16 * 1024 * 1024;
 
 /** A turn of the gateway says which of its messages are copies. */
-export function withAuthorsOfCopies(
-  { rows, context, config }: Target,
-  turn: TurnChanges,
-): TurnChanges {
+export function withAuthorsOfCopies(target: Target, turn: TurnChanges, hot: Rows): TurnChanges {
   const { append, copies } = turn;
   if (append === null || copies.length === 0) return turn;
-  const originals = new Map(copies.map(({ index, seq }) => [index, seq]));
-  const messages = append.messages.map((message, index) => {
-    const seq = originals.get(index);
-    if (seq === undefined) return message;
-    const row = decodeMessageRow(rows.get('message', context, seq));
-    return { ...message, author: row === null ? '' : personOf(row, config.ownership ?? UNOWNED) };
-  });
+  const seqs = new Map(copies.map(({ index, seq }) => [index, seq]));
+  const messages = asCopies(target, append.messages, { hot, originalOf: (i) => seqs.get(i) });
   return { ...turn, append: { ...append, messages } };
 }
 
-/** A message that a rewind takes back. */
-export interface Original {
-  readonly seq: number;
-  readonly author: string;
-  /** As JSON text; '' for none. */
-  readonly id: string;
+/** A rewind may append messages that it takes back. `hot` notes the rows that only the archive has. */
+export function withAuthorsOfRewound(
+  target: Target,
+  command: CommandOf<'append'>,
+  hot: Rows,
+): readonly NewMessage[] {
+  const { config, commandFormat = 0 } = target;
+  const { messages, erase } = command;
+  if (!mayChangeAuthors(config.ownership ?? UNOWNED, messages)) return messages;
+  const keepsAll = hasRule(commandFormat, 'allCopiesKeepAuthors');
+  if (erase && !keepsAll) return messages;
+  const rows = keepsAll ? hot : target.rows;
+  const seqs = originalsOf({ ...target, rows }, command);
+  return asCopies(target, messages, { hot: rows, originalOf: (i) => seqs[i] });
+}
+
+interface Copying {
+  readonly hot: Rows;
+  /** The seq of the message that the one at this index repeats. */
+  readonly originalOf: (index: number) => number | undefined;
+}
+
+/** Gives each copy the author of its original, and a nameless answer its askers. */
+function asCopies(
+  { rows, context, config, commandFormat = 0 }: Target,
+  messages: readonly NewMessage[],
+  { hot, originalOf }: Copying,
+): NewMessage[] {
+  const { ownership = UNOWNED } = config;
+  const originals = new Originals({ rows, context, ownership });
+  const carriesAskers = hasRule(commandFormat, 'carriedAskers');
+  return messages.map((message, index) => {
+    const seq = originalOf(index);
+    if (seq === undefined) return message;
+    const row = decodeMessageRow(hot.get('message', context, seq));
+    const author = row === null ? '' : personOf(row, ownership);
+    return { ...message, author, ...(carriesAskers && { carried: originals.askersOf(seq, row) }) };
+  });
 }
 
 /**
- * For each message of a rewind, the same message among those that the rewind takes back. Equal
- * messages are paired by their ids, and else in their order. Empty if no author can change.
+ * For each message of a rewind, the seq of the same message among those that the rewind takes back.
+ * Equal messages are paired by their ids, and else in their order.
  */
-export function originalsOf(
-  target: Target,
-  { messages, rewindTo, erase }: CommandOf<'append'>,
-): (Original | undefined)[] {
-  const { rows, context, header, config, commandFormat = 0 } = target;
-  const { ownership = UNOWNED } = config;
-  if (rewindTo === -1 || !mayChangeAuthors(ownership, messages)) return [];
-  if (erase && !hasRule(commandFormat, 'allCopiesKeepAuthors')) return [];
-
+function originalsOf(target: Target, { messages, rewindTo }: CommandOf<'append'>) {
+  const { rows, context, header, commandFormat = 0 } = target;
   const isByJson = hasRule(commandFormat, 'sameAsJson');
   const keyOf = isByJson ? jsonKeys(target) : bytesKey;
-  const idOf = (message: NewMessage): string => (isByJson ? textOf(message.idText) : '');
-  const taken = new Removals(rows, context).firstCurrent(
-    rewindTo + 1,
-    header.lastSeq + 1,
-    MESSAGES_MAX,
-  );
-  const byKey = new Map<string, Original[]>();
+  const idOf = ({ idText }: NewMessage): string => (isByJson ? idKey(idText) : '');
+  const removals = new Removals(rows, context);
+  const taken = removals.firstCurrent(rewindTo + 1, header.lastSeq + 1, MESSAGES_MAX);
+  const byKey = new Map<string, { seq: number; id: string }[]>();
   for (const seq of seqsOf(taken)) {
     const row = decodeMessageRow(rows.get('message', context, seq));
     if (row === null) continue;
     const message = messageOf(row);
     const key = keyOf(message);
     if (!byKey.has(key)) byKey.set(key, []);
-    byKey.get(key)?.push({ seq, author: personOf(row, ownership), id: idOf(message) });
+    byKey.get(key)?.push({ seq, id: idOf(message) });
   }
 
   const sought = messages.map((each) => ({ id: idOf(each), among: byKey.get(keyOf(each)) ?? [] }));
-  const byId = sought.map(({ id, among }) => takeFirst(among, (one) => isSameId(one.id, id)));
-  return sought.map(
-    ({ id, among }, i) => byId[i] ?? takeFirst(among, (one) => mayShareId(one.id, id)),
-  );
+  const byId = sought.map(({ id, among }) => takeFirst(among, (one) => id !== '' && one.id === id));
+  return sought.map(({ id, among }, index) => {
+    const original = byId[index] ?? takeFirst(among, (one) => mayShareId(one.id, id));
+    return original?.seq;
+  });
 }
 
 function mayChangeAuthors({ owner, hasAuthors }: Ownership, messages: readonly NewMessage[]) {

@@ -6,15 +6,21 @@
  *   its removal, or a rewind          its kind             its author, until she is erased
  *   the erasure of its person         its kind             nothing
  *   a `clear`, or an earlier release  nothing              nothing
+ *   a repair of the archive           nothing              nothing
  *
  * The command only notes that in its list of erasures. The leader and the archiver then replace the
  * rows (src/jobs/message-erasure.ts, archiver/erasures.ts).
  */
 import type { Command } from '../../records/commands.ts';
-import { decodeErasures, encodeErasures, erasuresOf, type Keeps } from '../../records/erasures.ts';
+import { decodeErasures, encodeErasures, erasuresOf } from '../../records/erasures.ts';
+import { pendingKeeps, type Keeps } from '../../records/erasures.ts';
 import { hasRule } from '../../records/format-rules.ts';
-import type { Outcome } from '../../records/outcome.ts';
+import type { MessageRow, Skeleton } from '../../records/message.ts';
+import type { Outcome, Target } from '../../records/outcome.ts';
+import { ownershipOf, personOf } from '../../records/people/ownership.ts';
+import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
 import type { Rows, Write } from '../../records/tables.ts';
+import { skeletonOf } from '../../records/turns/message-kinds.ts';
 import type { Applied } from './change.ts';
 
 const KEPT_BY: Partial<Record<Command['type'], Keeps>> = {
@@ -40,4 +46,17 @@ export function withSkeletons(stored: Rows, { command, outcome, format }: Applie
 
 function isListing({ table }: Write): boolean {
   return table === 'purging';
+}
+
+/** For an erased message that returns from the archive, which may lag behind or have gone back. */
+export function skeletonToRestore(
+  { rows, context, config, format }: Target,
+  seq: number,
+  row: MessageRow,
+): Skeleton | undefined {
+  if (!hasRule(format, 'skeletons')) return undefined;
+  const author = personOf(row, ownershipOf(config));
+  const isForgotten = author === '' || shareOf(rows, { context, config }, author) === 'none';
+  const keeps = isForgotten ? 'kind' : pendingKeeps(erasuresOf(rows, context), seq);
+  return skeletonOf(row, keeps ?? 'author');
 }

@@ -1,71 +1,58 @@
 /**
- * Answers that are still being written. A nameless draft belongs to the askers at its opening
- * (src/messages/turns.ts), and the erasure of any of them ends it. Running model calls need no rule
- * here, because every erasure in their context ends them (effects-on-calls.ts).
+ * Answers that are still being written. An erasure of a person ends
+ *
+ *   a draft that she has opened            erase-person.ts
+ *   a nameless draft that may answer her   here
+ *   any draft whose newest question is hers, since it removes that question (../withdrawn-questions.ts)
+ *   every running model call               ../effects-on-calls.ts
  */
-import { turnAt, type Turn } from '../../../messages/turns.ts';
-import type { Command } from '../../records/commands.ts';
-import { listDrafts, readDraft, type Asked } from '../../records/draft-rows.ts';
+import { Turns, type Turn } from '../../../messages/turns.ts';
+import type { CommandOf } from '../../records/commands.ts';
+import { listDrafts, readDraft, type Asked, type Draft } from '../../records/draft-rows.ts';
 import { hasRule } from '../../records/format-rules.ts';
-import type { Outcome, Target } from '../../records/outcome.ts';
-import { authorWrites, NO_TRACES, readAuthor } from '../../records/people/authors.ts';
-import { tracesOf, withTraces } from '../../records/people/authors.ts';
+import type { Target } from '../../records/outcome.ts';
 import { ownershipOf } from '../../records/people/ownership.ts';
 import { StoredLog } from '../../records/turns/stored-log.ts';
-import type { Rows } from '../../records/tables.ts';
-import { after, type Applied } from './change.ts';
+import { carried } from './moved-answers.ts';
+
+type Append = CommandOf<'draft_finish'>['append'];
 
 /** The open drafts without an author that answer her, or may do so. */
-export function namelessDraftsOf({ rows, context, config }: Target, person: string): string[] {
-  const log = new StoredLog({ rows, context, ownership: ownershipOf(config) });
+export function namelessDraftsOf(target: Target, person: string): string[] {
+  const { rows, context } = target;
+  const turns = turnsIn(target);
   return listDrafts(rows, context).open.filter((id) => {
     const draft = readDraft(rows, context, id);
     if (draft?.asked === undefined || draft.hasAuthor === true) return false;
-    const turn = turnAtOpening(log, draft.asked);
-    return turn.hasUnknown || peopleOf(turn).includes(person);
+    const { askers, doubtful, hasUnknown } = turnAfter(turns, draft.asked);
+    return hasUnknown || askers.includes(person) || doubtful.includes(person);
   });
 }
 
 /**
- * A draft may be finished after other answers, and its messages then get the askers of a later turn.
- * They are noted as traces of the people whom they really answer, whose erasure then names the room.
+ * The final messages of a draft. If the log has lost some of the askers at its opening, as by
+ * another answer meanwhile, the nameless ones carry those askers beside the present ones.
  */
-export function withLateAnswer(stored: Rows, { command, outcome, format }: Applied): Outcome {
-  const id = finishedDraftOf(command);
-  if (id === null || outcome.header === null || !hasRule(format, 'draftsOfAllAskers'))
-    return outcome;
-  const { context } = command;
-  const ownership = stored.config(context)?.ownership;
-  if (ownership?.hasAuthors !== true) return outcome;
-  const firstSeq = (stored.header(context)?.lastSeq ?? 0) + 1;
-  const asked = readDraft(stored, context, id)?.asked;
-  if (asked === undefined || asked.lastSeq + 1 === firstSeq) return outcome;
-
-  const rows = after(stored, outcome.writes);
-  const log = new StoredLog({ rows, context, ownership });
-  const answer = log.at(firstSeq);
-  if (answer?.author !== '') return outcome;
-  const present = new Set(peopleOf(turnAt(log, answer)));
-  const passed = turnAtOpening(log, asked).askers.filter((person) => !present.has(person));
-  const late = { ...NO_TRACES, edited: [firstSeq, outcome.header.lastSeq + 1] };
-  const writes = passed.flatMap((person) => {
-    const author = readAuthor(rows, context, person);
-    if (author === null) return [];
-    const traces = withTraces(tracesOf(author), late);
-    return authorWrites(rows, { context, person }, { ...author, traces });
-  });
-  return { ...outcome, writes: [...outcome.writes, ...writes] };
+export function withAskersOfDraft(target: Target, { asked }: Draft, append: Append): Append {
+  const { header, config, commandFormat = 0 } = target;
+  if (!hasRule(commandFormat, 'carriedAskers')) return append;
+  if (asked === undefined || asked.version === header.version) return append;
+  if (config.ownership?.hasAuthors !== true) return append;
+  const turns = turnsIn(target);
+  const atOpening = turnAfter(turns, asked);
+  const present = turnAfter(turns, header);
+  const lost = atOpening.askers.filter((person) => !present.askers.includes(person));
+  if (lost.length === 0) return append;
+  const hasUnknown = atOpening.hasUnknown || present.hasUnknown;
+  const all = carried({ askers: [...lost, ...present.askers], hasUnknown });
+  const messages = append.messages.map((each) => (each.author ? each : { ...each, carried: all }));
+  return { ...append, messages };
 }
 
-function finishedDraftOf(command: Command): string | null {
-  if (command.type === 'draft_finish') return command.draft;
-  return command.type === 'call_end' ? command.call : null;
+function turnsIn({ rows, context, config }: Target): Turns {
+  return new Turns(new StoredLog({ rows, context, ownership: ownershipOf(config) }));
 }
 
-function turnAtOpening(log: StoredLog, { lastSeq, version }: Asked): Turn {
-  return turnAt(log, { seq: lastSeq + 1, version });
-}
-
-function peopleOf({ askers, doubtful }: Turn): string[] {
-  return [...askers, ...doubtful];
+function turnAfter(turns: Turns, { lastSeq, version }: Asked): Turn {
+  return turns.at({ seq: lastSeq + 1, version });
 }

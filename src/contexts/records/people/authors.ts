@@ -18,7 +18,7 @@ const TRACES = record({
   /** She created it or asked first, so a title or a system prompt may repeat her. */
   isOpener: BOOL,
   hasSetMetadata: BOOL,
-  /** Ranges of the others' messages that she has edited or voted on, and of late answers to her. */
+  /** Ranges of the others' messages that she has edited or voted on. */
   edited: ASCENDING,
 });
 export interface Traces extends ValueOf<typeof TRACES> {}

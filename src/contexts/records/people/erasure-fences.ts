@@ -140,7 +140,8 @@ function namedIn(command: Command): (string | undefined)[] {
     case 'call_begin':
       return [userIn(command.create)];
     case 'copy': {
-      const authors = command.rows.map((bytes) => decodeMessageRow(bytes)?.author);
+      const rows = command.rows.map(decodeMessageRow);
+      const authors = rows.flatMap((each) => [each?.author, ...(each?.carried?.askers ?? [])]);
       return [command.plan?.config.ownership?.owner, ...authors];
     }
     default:

@@ -157,9 +157,16 @@ export function ownedBy(ownership: Ownership, owner: string, basis: Ownership['b
 }
 
 /** The person whose message it is now; '' if its request named none. */
-export function personOf(row: MessageRow, { merges }: Ownership): string {
+export function personOf(row: MessageRow, ownership: Ownership): string {
+  return mergedName(row.skeleton?.author ?? row.author, row, ownership);
+}
+
+/** The askers that a row carries, under their present names. */
+export function carriedBy(row: MessageRow, ownership: Ownership): readonly string[] {
+  return (row.carried?.askers ?? []).map((name) => mergedName(name, row, ownership));
+}
+
+function mergedName(name: string, row: MessageRow, { merges }: Ownership): string {
   const writtenMs = Math.max(row.writtenMs, row.edit?.stampMs ?? 0);
-  const author = row.skeleton?.author ?? row.author;
-  const merge = merges.find(({ from, atMs }) => from === author && writtenMs <= atMs);
-  return merge?.to ?? author;
+  return merges.find(({ from, atMs }) => from === name && writtenMs <= atMs)?.to ?? name;
 }

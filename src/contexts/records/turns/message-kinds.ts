@@ -67,5 +67,5 @@ export function skeletonOf(
 /** Whether such an erasure has still to replace the row. */
 export function needsErasing(row: MessageRow, keeps: Keeps | undefined): boolean {
   if (row.isErased !== true) return true;
-  return keeps === 'kind' && (row.skeleton?.author ?? '') !== '';
+  return keeps !== 'author' && (row.skeleton?.author ?? '') !== '';
 }

@@ -4,7 +4,7 @@ import { knownKindOf } from './message-kinds.ts';
 import { decodeMessageRow, type MessageRow } from '../message.ts';
 import { formerAt, Removals } from '../past-messages.ts';
 import type { Rows } from '../tables.ts';
-import { personOf, type Ownership } from '../people/ownership.ts';
+import { carriedBy, personOf, type Ownership } from '../people/ownership.ts';
 
 export interface LogSource {
   readonly rows: Pick<Rows, 'get'>;
@@ -38,7 +38,8 @@ export class StoredLog implements Log {
     const kind = knownKindOf(row);
     if (kind === null) return null;
     const first = row.edit === undefined ? row : (formerAt(rows, context, seq, 0) ?? row);
-    return { seq, version: row.version, kind, author: personOf(first, ownership) };
+    const carried = first.carried && { ...first.carried, askers: carriedBy(first, ownership) };
+    return { seq, version: row.version, kind, author: personOf(first, ownership), carried };
   }
 
   /** The people whom any of the message's contents names. */
