@@ -188,7 +188,7 @@ export class Turns {
 interface Gap {
   /** The seq of that place. */
   readonly end: number;
-  /** The answer, step, remark or nameless post at which the gap begins. */
+  /** The answer, step or remark at which the gap begins. Before a post, it may be another post. */
   previous: Entry | 'none' | 'unknown';
   readonly asked: string[];
   /** The authors of questions that were removed while they still waited for an answer. */
@@ -197,7 +197,10 @@ interface Gap {
   readCount: number;
 }
 
-function gapBefore(log: Log, { seq: end, version }: Place, readMax: number): Gap {
+function gapBefore(log: Log, place: Place | Entry, readMax: number): Gap {
+  const { seq: end, version } = place;
+  // A post is no part of an answer. But in a row of thousands, each takes the turn of the one before.
+  const isPost = 'kind' in place && place.kind === 'post';
   const gap: Gap = {
     end,
     previous: 'none',
@@ -217,7 +220,8 @@ function gapBefore(log: Log, { seq: end, version }: Place, readMax: number): Gap
     if (log.isCurrentAt(seq, version)) {
       if (entry === null) return { ...gap, previous: 'unknown' };
       if (entry.kind === 'question') gap.asked.push(entry.author);
-      else if (hasAskers(entry)) return { ...gap, previous: entry };
+      else if (responds(entry.kind) || (isPost && isNamelessPost(entry)))
+        return { ...gap, previous: entry };
     } else if (entry === null) {
       gap.hasUnknownRemoved = true;
     } else if (entry.kind === 'answer') {
@@ -228,8 +232,8 @@ function gapBefore(log: Log, { seq: end, version }: Place, readMax: number): Gap
   }
 }
 
-function hasAskers({ kind, author }: Entry): boolean {
-  return responds(kind) || (kind === 'post' && author === '');
+function isNamelessPost({ kind, author }: Entry): boolean {
+  return kind === 'post' && author === '';
 }
 
 function afterResponse(turn: Turn, { previous }: Gap): Turn {

@@ -73,7 +73,8 @@ const STORIES = {
   'question:bob answer question:ada -3 answer': 'ada bob?',
   'question:bob answer question:ada step -4 -3 answer': 'ada bob?',
   'question:bob step question:ada -3 step answer': 'bob ada?',
-  'question:ada -1 post question:bob answer': 'bob',
+  'question:ada -1 post question:bob answer': 'bob ada?',
+  'question:ada answer post -2 question:bob answer': 'ada bob',
   'question:bob answer ? answer': '?',
   'question:bob answer ? answer answer': '?',
   'question:bob answer ? -3 answer': 'bob? ?',
@@ -85,7 +86,9 @@ for (const [story, askers] of Object.entries(STORIES))
   test(`${story}: ${askers || 'nobody'}`, () => assert.equal(askersIn(story), askers));
 
 test('a turn of any length is read once', () => {
-  const { log, entries, reads } = logOf(`question:ada ${'step post '.repeat(5000)}`);
+  const { log, entries, reads } = logOf(
+    `question:ada ${'step '.repeat(5000)}${'post '.repeat(5000)}`,
+  );
   const turns = new Turns(log);
   const last = entries.slice(1).map((entry) => turns.of(entry ?? assert.fail()))[9999];
   assert.deepEqual([last?.askers, last?.hasUnknown, reads()], [['ada'], false, 10_000]);

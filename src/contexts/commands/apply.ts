@@ -88,11 +88,11 @@ function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command,
 
 type RowsCommand = Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' | 'forget_departures' }>;
 
-function applyToRows(stored: Rows, stampMs: number, command: RowsCommand, format: number): Outcome {
-  const begin = (): Transaction => new Transaction(stored, { context: command.context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) });
+function applyToRows(stored: Rows, stampMs: number, command: RowsCommand, format: number, sparesNamed = false): Outcome {
+  const begin = (): Transaction => new Transaction(stored, { context: command.context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format, command.type === 'erase_author' && hasRule(format, 'draftsOfAllAskers')) });
   if (command.type === 'erase_author') return eraseAuthor(begin(), command, format);
   const outcome = applyWithEffects(stored, stampMs, command, format);
-  return hasRule(format, 'withdrawnQuestions') && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome, format) : outcome;
+  return hasRule(format, 'withdrawnQuestions') && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome, { format, sparesNamed }) : outcome;
 }
 
 function applyWithEffects(stored: Rows, stampMs: number, command: Exclude<RowsCommand, { type: 'erase_author' }>, format: number): Outcome {

@@ -46,13 +46,24 @@ export function mayWithdraw(command: Command, { events }: Outcome): boolean {
   );
 }
 
-export function withWithdrawals(tx: Transaction, outcome: Outcome, format: number): Outcome {
+interface Rules {
+  readonly format: number;
+  /** A person's erasure spares the drafts that have an author. It ends her own by itself. */
+  readonly sparesNamed: boolean;
+}
+
+export function withWithdrawals(
+  tx: Transaction,
+  outcome: Outcome,
+  { format, sparesNamed }: Rules,
+): Outcome {
   const { context } = tx;
   tx.add(outcome);
   const ownCount = tx.writeCount;
   for (const id of listDrafts(tx.rows, context).open) {
     const draft = readDraft(tx.rows, context, id);
     if (draft?.asked === undefined) continue;
+    if (sparesNamed && draft.hasAuthor === true) continue;
     const seqs = questionOf(tx, { id, asked: draft.asked, isCall: draft.call !== undefined });
     const asked = askedAfter(tx, { asked: draft.asked, seqs }, format);
     if (asked === null) {

@@ -231,6 +231,8 @@ describe('a draft', () => {
     const room = () => Room.after().say('ada').say('bob').do('bob', openDraft('a'));
     assert.deepEqual(await openAfter(room(), 'ada'), ['a']);
     assert.deepEqual(await openAfter(room(), 'bob'), []);
+    const lastAsker = Room.after().say('bob').say('ada').do('bob', openDraft('a'));
+    assert.deepEqual(await openAfter(lastAsker, 'ada'), ['a']);
   });
 
   test('that is finished in a later turn stays hers, and is that of the later asker too', async () => {

@@ -3,8 +3,9 @@
  *
  *   a draft that she has opened            erase-person.ts
  *   a nameless draft that may answer her   here
- *   any draft whose newest question is hers, since it removes that question (../withdrawn-questions.ts)
  *   every running model call               ../effects-on-calls.ts
+ *
+ * Another person's draft is his own, and goes on.
  */
 import { Turns, type Turn } from '../../../messages/turns.ts';
 import type { CommandOf } from '../../records/commands.ts';
