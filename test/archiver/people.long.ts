@@ -1,5 +1,6 @@
 /** Authors and owners in a real Postgres: through cooling, backups, a salvage and a lost erasure. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { test } from 'node:test';
 import { backup } from '../../cli/src/backup/backup.ts';
@@ -196,4 +197,13 @@ test('a salvage keeps authors, and a repair repeats an erasure in a room that is
   await erase(ADA);
   await untilAuthors('salvaged', [BOB]);
   assert.deepEqual(await tablesWith(ADA), []);
+});
+
+test("the changelog's query lists the answer that follows an erased question", async () => {
+  const sql = /```sql\n([^`]+);/.exec(readFileSync(join(ROOT, 'CHANGELOG.md'), 'utf8'))?.[1];
+  await say('moderated', 'eve~4');
+  await send('POST', 'moderated/messages', { message: { role: 'assistant', content: 'For Eve' } });
+  await send('DELETE', 'moderated/messages/1?erase=true');
+  const found = `SELECT text FROM (${sql}) AS found WHERE context_id = 'moderated'`;
+  await untilRows(postgres, found, [['For Eve']]);
 });

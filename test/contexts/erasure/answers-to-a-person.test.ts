@@ -317,6 +317,14 @@ describe('a message that a rewind stores again', () => {
     return { room, archive: build() };
   }
 
+  test('keeps its askers if only the archive has their question', () => {
+    const { room, archive } = trimmed();
+    const answer = append([assistant()], { rewindTo: 1 });
+    assert.ok(runRestoring(room, archive, answer).reply.ok);
+    const { carried } = decodeMessageRow(room.get('message', 'c', room.head.lastSeq)) ?? {};
+    assert.deepEqual(carried, { askers: ['cy'], hasUnknown: false });
+  });
+
   test('finds an erased question as hers after it has returned from the archive', async () => {
     const { room, archive } = trimmed();
     for (const each of [room, archive]) await each.moderate(3);

@@ -16,6 +16,8 @@ import type { Rows } from '../../records/tables.ts';
 import { bytesKey } from './earlier-rules.ts';
 import { Originals } from './moved-answers.ts';
 
+/** Messages before a missing one. A few attempts restore all that a search for askers reads. */
+const RESTORED_AT_ONCE = 1024;
 /** Bytes of large texts that one command reads. Further ones are compared by their digests. */
 const LARGE_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -57,7 +59,7 @@ function asCopies(
   { hot, originalOf }: Copying,
 ): NewMessage[] {
   const { ownership = UNOWNED } = config;
-  const originals = new Originals({ rows, context, ownership });
+  const originals = new Originals({ rows: withTurnsRestored(rows, hot), context, ownership });
   const carriesAskers = hasRule(commandFormat, 'carriedAskers');
   return messages.map((message, index) => {
     const seq = originalOf(index);
@@ -66,6 +68,26 @@ function asCopies(
     const author = row === null ? '' : personOf(row, ownership);
     return { ...message, author, ...(carriesAskers && { carried: originals.askersOf(seq, row) }) };
   });
+}
+
+/**
+ * The search for an answer's askers stops at a message that only the archive has. So that one is
+ * asked for together with those before it, and the command's next attempt has the whole turn.
+ */
+function withTurnsRestored(rows: Rows, hot: Rows): Pick<Rows, 'get'> {
+  const asked = new Set<number>();
+  return {
+    get(table, context, key) {
+      const row = rows.get(table, context, key);
+      if (row !== undefined || table !== 'message' || asked.has(Number(key))) return row;
+      const oldest = Math.max(1, Number(key) - RESTORED_AT_ONCE);
+      for (let seq = Number(key); seq >= oldest && !asked.has(seq); seq--) {
+        asked.add(seq);
+        hot.get(table, context, seq);
+      }
+      return undefined;
+    },
+  };
 }
 
 /**

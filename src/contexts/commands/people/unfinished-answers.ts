@@ -43,7 +43,7 @@ export function withAskersOfDraft(target: Target, { asked }: Draft, append: Appe
   const atOpening = turnAfter(turns, asked);
   const present = turnAfter(turns, header);
   const lost = atOpening.askers.filter((person) => !present.askers.includes(person));
-  if (lost.length === 0) return append;
+  if (lost.length === 0 && !atOpening.hasUnknown) return append;
   const hasUnknown = atOpening.hasUnknown || present.hasUnknown;
   const all = carried({ askers: [...lost, ...present.askers], hasUnknown });
   const messages = append.messages.map((each) => (each.author ? each : { ...each, carried: all }));
