@@ -21,7 +21,8 @@
  *   12   "We close on Monday."       post               perhaps Bob: its role is unknown
  *
  * Erasing Ada takes 5, 6, 8 and 9. Erasing Bob takes 2, 3, 4 and 10. It leaves 12 and names the room,
- * as an erasure does with every message that only may be his.
+ * as an erasure does with every message that only may be his. The erasure of a room's first asker also
+ * names it for each nameless message that answers no named person, such as 1: it may quote him.
  *
  * The askers are fixed when a message is written. If a moderator later removes or erases 5, then 6,
  * 8 and 9 are still Ada's, and 6 does not become Bob's. So are their copies, in a fork or after a
@@ -136,18 +137,28 @@ const READ_MAX = 4096;
 /** Finds the turns of one log, and remembers them, so that a long turn is read only once. */
 export class Turns {
   readonly #log: Log;
+  /** The turn at the place of each message. */
   readonly #bySeq = new Map<number, Turn>();
+  #known: KnownTurn | undefined;
 
   constructor(log: Log, known?: KnownTurn) {
     this.#log = log;
+    this.#known = known;
     if (known !== undefined) this.#bySeq.set(known.seq, known.turn);
   }
 
-  /** The turn at a stored message. */
+  /** Lets another reader go on after the message that `of` has had last. */
+  get known(): KnownTurn | undefined {
+    return this.#known;
+  }
+
+  /** The askers of a stored message: those that it carries, or else those at its place. */
   of(entry: Entry): Turn {
-    const turn = this.#known(entry) ?? this.at(entry);
-    this.#bySeq.set(entry.seq, turn);
-    return turn;
+    const { seq, carried } = entry;
+    const turn = this.#bySeq.get(seq) ?? this.at(entry);
+    this.#bySeq.set(seq, turn);
+    this.#known = { seq, turn };
+    return carried === undefined ? turn : { ...NO_TURN, ...carried };
   }
 
   /** Reads back to the question that follows a finished answer, and then replays the turn. */
@@ -172,15 +183,11 @@ export class Turns {
       if (previous === 'unknown') return { gaps, start: UNKNOWN_TURN };
       if (previous === 'none') return { gaps, start: NO_TURN };
       if (previous.kind === 'answer' && gap.asked.length > 0) return { gaps, start: NO_TURN };
-      const known = this.#known(previous);
+      const known = this.#bySeq.get(previous.seq);
       if (known !== undefined) return { gaps, start: known };
       // The earlier message has the askers of its own time, whatever was removed since.
       at = previous;
     }
-  }
-
-  #known({ seq, carried }: Entry): Turn | undefined {
-    return carried === undefined ? this.#bySeq.get(seq) : { ...NO_TURN, ...carried };
   }
 }
 
@@ -236,11 +243,19 @@ function isNamelessPost({ kind, author }: Entry): boolean {
   return kind === 'post' && author === '';
 }
 
-function afterResponse(turn: Turn, { previous }: Gap): Turn {
-  if (typeof previous === 'string' || previous.kind === 'post') return turn;
-  const { kind, author } = previous;
+function afterResponse(before: Turn, { previous }: Gap): Turn {
+  if (typeof previous === 'string' || previous.kind === 'post') return before;
+  const { kind, author, carried } = previous;
+  const turn = carried === undefined ? before : withCarried(before, carried);
   const askers = asks(kind, author) ? distinct(turn.askers, [author]) : turn.askers;
   return { ...turn, askers, isOpen: kind !== 'answer' };
+}
+
+/** What follows a moved message is for its askers, and for those who were waiting at its new place. */
+function withCarried(turn: Turn, { askers, hasUnknown }: Askers): Turn {
+  const waiting = turn.isOpen ? turn : NO_TURN;
+  const all = distinct(askers, waiting.askers);
+  return { ...waiting, askers: all, hasUnknown: hasUnknown || waiting.hasUnknown };
 }
 
 /**

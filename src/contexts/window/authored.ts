@@ -96,7 +96,8 @@ class Scan {
     const first = this.#cursor.seq;
     const end = Math.min(first + PAGE, lastSeq + 1);
     for (let seq = first; seq < end; seq++) this.#visit(seq);
-    return { ...this.#found, next: end > lastSeq ? null : { ...this.#cursor, seq: end } };
+    const next = { ...this.#cursor, seq: end, known: this.#turns.known };
+    return { ...this.#found, next: end > lastSeq ? null : next };
   }
 
   #labelled(entry: Entry): Entry {
@@ -121,7 +122,7 @@ class Scan {
     const verdict = this.#verdictOf(entry, turn);
     const hasHerEdit = verdict === 'not hers' && this.#namesHer(seq, row);
     this.#add(seq, hasHerEdit ? 'unsure' : verdict);
-    this.#advance(entry, turn);
+    this.#advance(entry);
 
     if (verdict === 'hers' || entry.author !== '') return;
     found.hasPosts ||= entry.kind !== 'prompt';
@@ -129,13 +130,12 @@ class Scan {
     found.hasNameless ||= !answersOthers;
   }
 
-  #advance({ seq, kind, author }: Entry, turn: Turn | null): void {
+  #advance({ seq, kind, author }: Entry): void {
     const before = this.#cursor;
-    const known = turn === null ? before.known : { seq, turn };
     const isWaiting = before.hasAsked === true && before.isAnswered !== true;
     const hasAsked = kind === 'question' ? author === SOUGHT || isWaiting : before.hasAsked;
     const isAnswered = kind === 'prompt' ? before.isAnswered : kind === 'answer';
-    this.#cursor = { seq, known, hasAsked: hasAsked === true, isAnswered: isAnswered === true };
+    this.#cursor = { seq, hasAsked: hasAsked === true, isAnswered: isAnswered === true };
   }
 
   #namesHer(seq: number, row: MessageRow): boolean {

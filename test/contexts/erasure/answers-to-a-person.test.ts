@@ -243,6 +243,15 @@ describe('a draft', () => {
     assert.deepEqual([current(room), room.hasBytesOf('ada')], [[1, 2, 5], false]);
   });
 
+  test('that is finished in a later turn stays in doubt for one whose question was removed', () => {
+    const room = Room.after().say('ada').say('bob').do('', edit(2, null)).do('', openDraft('a'));
+    room
+      .say('eve', assistant())
+      .say('cy')
+      .do('', finishDraft('a', [assistant()]));
+    assert.deepEqual(room.scan('bob').unsure, [5]);
+  });
+
   test('of a model call that ends in a later turn stays hers', () => {
     const room = Room.after('cy').say('ada');
     const command = begin('c', room.head.version);
@@ -292,6 +301,23 @@ describe('a message that a rewind stores again', () => {
       await room.forget('bob');
       assert.deepEqual([current(room), room.hasBytesOf('bob')], [[1, 2], false]);
     }
+  });
+
+  test('leaves the next answer to those who wait at its new place too', () => {
+    const step = [assistant(call('1')), tool('1')];
+    const room = posted(says('Bob'))
+      .say('', ...step)
+      .say('eve', says('Eve'));
+    room.do('', append([says('Bob'), says('Eve'), ...step], { rewindTo: 2 })).say('', assistant());
+    assert.deepEqual(room.seqsOf('eve'), [6, 8, 11]);
+    assert.deepEqual(room.seqsOf('bob'), [3, 4, 5, 7, 9, 10, 11]);
+  });
+
+  test('stays in doubt if its original was, although the rewind erases that', async () => {
+    const ANSWER = assistant(text('For Bob, or Eve'));
+    const room = posted(says('Bob')).say('eve').do('', edit(4, null)).say('', ANSWER);
+    await erase(room.do('', append([says('Bob'), ANSWER], { rewindTo: 2, erase: true })));
+    assert.deepEqual(room.scan('eve').unsure, [7]);
   });
 
   /** Only the archive has the first messages. */

@@ -42,6 +42,8 @@ export interface Entry {
   readonly copies: Entry[];
   /** `withdrawn`: a question that was removed or rewound while no answer had followed it. */
   place: 'current' | 'removed' | 'withdrawn';
+  /** It is a copy, or the answer of a draft. */
+  hasMoved: boolean;
   /** An erasure has taken it, or was allowed to. */
   isErased: boolean;
 }
@@ -77,6 +79,10 @@ function withDoubt(claims: Claims, people: readonly string[]): Claims {
 
 function withOwner(claims: Claims, person: string): Claims {
   return { owners: [...claims.owners, person], doubtful: claims.doubtful };
+}
+
+function joined(a: Claims, b: Claims): Claims {
+  return { owners: [...a.owners, ...b.owners], doubtful: [...a.doubtful, ...b.doubtful] };
 }
 
 function allInDoubt(claims: Claims): Claims {
@@ -126,7 +132,9 @@ export class Room {
         waiting = 'a question';
         continue;
       }
-      askers = entry.askers;
+      // After a message that has moved, those who wait at its new place still do.
+      askers =
+        entry.hasMoved && waiting !== 'nothing' ? joined(entry.askers, askers) : entry.askers;
       withdrawn = [];
       if (entry.kind === 'result with text') askers = withOwner(askers, entry.author);
       if (entry.kind === 'answer') waiting = 'nothing';
@@ -146,6 +154,7 @@ export class Room {
       claims: claimsOf(kind, author, askers),
       copies: [],
       place: 'current',
+      hasMoved: false,
       isErased: false,
     };
     entry.copies.push(entry);
@@ -157,7 +166,14 @@ export class Room {
   appendCopy(original: Entry, seq: number, marker: string): Entry {
     const { kind, author, copies } = original;
     const words = original.words.filter((word) => word.marker === marker);
-    const copy: Entry = { ...original, seq, words, place: 'current', isErased: false };
+    const copy: Entry = {
+      ...original,
+      seq,
+      words,
+      place: 'current',
+      hasMoved: true,
+      isErased: false,
+    };
     // A post has no askers of its own: it is in doubt for those at its place.
     if (kind === 'post') copy.claims = claimsOf(kind, author, this.askers());
     copies.push(copy);
@@ -202,6 +218,7 @@ export class Room {
     const isLate = this.log.some((entry) => entry.seq > afterSeq && entry.kind === 'answer');
     const entry = this.append({ seq, kind: 'answer', author, marker });
     draft.isOpen = false;
+    entry.hasMoved = true;
     if (author !== NOBODY) return entry;
     const claims = isLate ? allInDoubt(entry.claims) : entry.claims;
     entry.claims = withDoubt(claims, everyoneIn(draft.claims));
@@ -236,7 +253,11 @@ export class Room {
     const hasChangedOthers = this.log.some(
       ({ author, words }) => author !== person && words.some(({ by }) => by === person),
     );
-    if (isInDoubt || hasChangedOthers) return true;
+    // A moved answer does not say for whom it is in doubt.
+    const hasMovedDoubt = this.log.some(
+      ({ hasMoved, kind, claims }) => hasMoved && kind !== 'post' && claims.doubtful.length > 0,
+    );
+    if (isInDoubt || hasChangedOthers || hasMovedDoubt) return true;
     // Nameless writes and the metadata may be those of the first asker.
     const hasNameless = this.hasCalls || this.log.some(({ author }) => author === NOBODY);
     return hasNameless && this.#firstAskers().includes(person);

@@ -16,11 +16,16 @@ import { StoredLog, type LogSource } from '../../records/turns/stored-log.ts';
 /** The ids in one row. Further askers count as unknown, so their erasure names the room. */
 const CARRIED_MAX = 64;
 
-export function carried({ askers, hasUnknown }: Pick<Turn, 'askers' | 'hasUnknown'>): Askers {
+/**
+ * A row stays when somebody is erased whom it only may answer, so it must not have her id. She counts
+ * as unknown instead, and every erasure names the room.
+ */
+export function carried({ askers, doubtful, hasUnknown }: Omit<Turn, 'isOpen'>): Askers {
   const named = askers.filter((person) => person !== '');
+  const hasDoubt = doubtful.some((person) => person !== '' && !named.includes(person));
   return {
     askers: named.slice(0, CARRIED_MAX),
-    hasUnknown: hasUnknown || named.length > CARRIED_MAX,
+    hasUnknown: hasUnknown || hasDoubt || named.length > CARRIED_MAX,
   };
 }
 

@@ -204,7 +204,7 @@ function noteAuthors(
     if (!hasRule(change.format, 'authorTraces')) return noteAuthor(change, { person, kind });
     const isSender = person === senderOf(change);
     const isCreator = isSender && change.headerBefore === undefined;
-    // The erasure of an opener names the context if it has a title, or a nameless prompt or post:
+    // The erasure of an opener names the context if it has a title, or a nameless message that answers no named person:
     // a backend may have made them of her words (records/people/leftovers.ts, window/authored.ts).
     const traces = {
       isOpener: kind === 'formerOwner' || isCreator || person === firstAsker,

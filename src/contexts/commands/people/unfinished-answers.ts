@@ -3,6 +3,7 @@
  *
  *   a draft that she has opened            erase-person.ts
  *   a nameless draft that may answer her   here
+ *   a nameless draft after her question    ../withdrawn-questions.ts, as any removal of it does
  *   every running model call               ../effects-on-calls.ts
  *
  * Another person's draft is his own, and goes on.
@@ -43,9 +44,11 @@ export function withAskersOfDraft(target: Target, { asked }: Draft, append: Appe
   const atOpening = turnAfter(turns, asked);
   const present = turnAfter(turns, header);
   const lost = atOpening.askers.filter((person) => !present.askers.includes(person));
-  if (lost.length === 0 && !atOpening.hasUnknown) return append;
+  const hasLostDoubt = atOpening.doubtful.some((person) => !present.doubtful.includes(person));
+  if (lost.length === 0 && !hasLostDoubt && !atOpening.hasUnknown) return append;
   const hasUnknown = atOpening.hasUnknown || present.hasUnknown;
-  const all = carried({ askers: [...lost, ...present.askers], hasUnknown });
+  const doubtful = [...atOpening.doubtful, ...present.doubtful];
+  const all = carried({ askers: [...lost, ...present.askers], doubtful, hasUnknown });
   const messages = append.messages.map((each) => (each.author ? each : { ...each, carried: all }));
   return { ...append, messages };
 }
