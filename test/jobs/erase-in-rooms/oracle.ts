@@ -166,9 +166,12 @@ export class Room {
   appendCopy(original: Entry, seq: number, marker: string): Entry {
     const { kind, author, copies } = original;
     const words = original.words.filter((word) => word.marker === marker);
+    // Only a nameless message takes its askers along.
+    const askers = author === NOBODY ? original.askers : this.askers();
     const copy: Entry = {
       ...original,
       seq,
+      askers,
       words,
       place: 'current',
       hasMoved: true,
