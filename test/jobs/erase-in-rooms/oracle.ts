@@ -36,7 +36,7 @@ export interface Entry {
   /** Its first content, and those of edits and votes. */
   readonly words: Word[];
   /** The askers at its place, which further steps and answers inherit. */
-  readonly askers: Claims;
+  askers: Claims;
   claims: Claims;
   /** The message itself, its original and its copies. An erasure of one may take the others. */
   readonly copies: Entry[];
@@ -132,9 +132,7 @@ export class Room {
         waiting = 'a question';
         continue;
       }
-      // After a message that has moved, those who wait at its new place still do.
-      askers =
-        entry.hasMoved && waiting !== 'nothing' ? joined(entry.askers, askers) : entry.askers;
+      askers = entry.askers;
       withdrawn = [];
       if (entry.kind === 'result with text') askers = withOwner(askers, entry.author);
       if (entry.kind === 'answer') waiting = 'nothing';
@@ -166,8 +164,10 @@ export class Room {
   appendCopy(original: Entry, seq: number, marker: string): Entry {
     const { kind, author, copies } = original;
     const words = original.words.filter((word) => word.marker === marker);
-    // Only a nameless message takes its askers along.
-    const askers = author === NOBODY ? original.askers : this.askers();
+    // Only a nameless message takes its askers along. Those who wait at its new place still do.
+    const present = this.askers();
+    const waiting = this.#isWaiting() ? present : NO_CLAIMS;
+    const askers = author === NOBODY ? joined(original.claims, waiting) : present;
     const copy: Entry = {
       ...original,
       seq,
@@ -225,6 +225,7 @@ export class Room {
     if (author !== NOBODY) return entry;
     const claims = isLate ? allInDoubt(entry.claims) : entry.claims;
     entry.claims = withDoubt(claims, everyoneIn(draft.claims));
+    entry.askers = withDoubt(entry.askers, everyoneIn(draft.claims));
     return entry;
   }
 
@@ -286,6 +287,11 @@ export class Room {
       questions.find(({ isErased }) => !isErased)?.author,
       questions.find(({ place }) => place === 'current')?.author,
     ];
+  }
+
+  #isWaiting(): boolean {
+    const last = this.current.findLast(({ kind }) => kind !== 'post' && kind !== 'prompt');
+    return last !== undefined && last.kind !== 'answer';
   }
 
   #hide(entry: Entry): void {
