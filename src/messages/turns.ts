@@ -22,7 +22,8 @@
  *
  * Erasing Ada takes 5, 6, 8 and 9. Erasing Bob takes 2, 3, 4 and 10. It leaves 12 and names the room,
  * as an erasure does with every message that only may be his. The erasure of a room's first asker also
- * names it for each nameless message that answers no named person, such as 1: it may quote him.
+ * names it for any nameless prompt (1) or post (12), and for a nameless question or its answer:
+ * these may quote him, or be his own from before he was named.
  *
  * The askers are fixed when a message is written. If a moderator later removes or erases 5, then 6,
  * 8 and 9 are still Ada's, and 6 does not become Bob's. So are their copies, in a fork or after a

@@ -71,7 +71,7 @@ test('equal messages are paired with their originals in order, each once', () =>
 });
 
 test('a message that returns is a copy of the newest removed one, unless the log still has its words', () => {
-  const removed = stored(said('a'), said('a'), said('b'), said('c'));
+  const removed = stored(said('a'), said('a'), said('b'), said('c')).toReversed();
   const earlier = { removed, current: stored(said('b')) };
   const copies = withReturning([{ index: 2, seq: 9 }], [said('a'), said('b'), said('c')], earlier);
   assert.equal(pairs(copies), '0=2 2=9');

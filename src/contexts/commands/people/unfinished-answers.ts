@@ -3,7 +3,7 @@
  *
  *   a draft that she has opened            erase-person.ts
  *   a nameless draft that may answer her   here
- *   a nameless draft after her question    ../withdrawn-questions.ts, as any removal of it does
+ *   a nameless draft to her question       ../withdrawn-questions.ts, as any removal of it does
  *   every running model call               ../effects-on-calls.ts
  *
  * Another person's draft is his own, and goes on.
