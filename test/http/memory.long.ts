@@ -14,7 +14,7 @@ const upload = (length: string): string => `POST /v1/contexts/c/messages HTTP/1.
 test('a client with many slow uploads is refused more of them, while others get theirs in', async (t) => {
   const { open, store } = await listening(t, BODIES);
   const slow = [await open(), await open(), await open(), await open()];
-  for (const [i, client] of slow.entries()) client.send(`${upload(i % 2 === 0 ? 'Content-Length: 131072' : 'Transfer-Encoding: chunked')}`);
+  for (const client of slow) client.send(upload('Content-Length: 131072'));
   const small = await open();
   assert.deepEqual(await small.send(`${upload('Content-Length: 2')}{}`).answers(1), [400], 'small bodies are not counted');
   const fifth = (await open()).send(upload('Content-Length: 131072'));

@@ -7,6 +7,7 @@ import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { BodyPlace, SMALL_BYTES } from './body-place.ts';
 import { whileConnected } from './callers.ts';
 import { hasKnownEncoding, isPacked, PACKING_RATIO, Unpacker } from './packed-bodies.ts';
+import { UnknownLength } from './unknown-length.ts';
 import { WaitingBodies } from './waiting-bodies.ts';
 import { callsModel, isReading } from './rights.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
@@ -24,6 +25,8 @@ const BODIES_MAX = 8;
 const BODIES_BYTES_MAX = 64 * 1024 * 1024;
 /** Waiting bodies, which take no memory yet: so many times more. */
 const BODIES_WAITING_MAX = 64;
+/** Bodies without a length, while they arrive: this part of the running ones, and half of it per client. */
+const BODIES_GROWING_PART = 1 / 4;
 /** Bodies of calls that wait for a model: so many times the running ones. */
 const BODIES_KEPT_MAX = 4;
 /** A call for a model waits so many times longer for room: its program expects to wait, and may not retry. */
@@ -58,6 +61,8 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     waiting: BODIES_WAITING_MAX * running,
     waitingPerClient: (BODIES_WAITING_MAX / 4) * running,
   });
+  const pool = BODIES_GROWING_PART * running;
+  const growing = new FairQueue({ what: 'bodies without a length', running: pool, runningPerClient: pool / 2, waiting: 0, waitingPerClient: 0 });
   const waiting = new WaitingBodies(BODIES_KEPT_MAX * running);
   const unpacker = new Unpacker(bodyBytesMax);
   api.decorateRequest('bodyPlace', null);
@@ -71,19 +76,32 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     const isForModel = callsModel(request);
     if (announced !== null && announced <= SMALL_BYTES && !isForModel) return done();
     const bytesMax = request.routeOptions.bodyLimit ?? bodyBytesMax;
-    const bytes = announced ?? bytesMax;
     // fastify refuses a larger body unread.
-    if (bytes > bytesMax) return done();
+    if (announced !== null && announced > bytesMax) return done();
     const room = { queue, waiting, client: () => clientOf(request), waitMs: isForModel ? MODEL_PATIENCE * waitMs : waitMs };
     const place = new BodyPlace(room, reply.raw);
     request.bodyPlace = place;
     reply.raw.once('close', () => place.release());
-    place.grow(isPacked(request) ? Math.min(bytesMax, PACKING_RATIO * bytes) : bytes).then(() => {
+    if (announced === null) return done();
+    place.grow(isPacked(request) ? Math.min(bytesMax, PACKING_RATIO * announced) : announced).then(() => {
       if (!reply.raw.closed) done();
     }, (error: Error) => {
       leaveUnread(request, reply);
       done(error);
     });
+  });
+  api.addHook('preParsing', (request, reply, payload, done) => {
+    const { bodyPlace: place } = request;
+    if (place === null || announcedBytes(request) !== null) return done(null, payload);
+    const body = new UnknownLength({ place, growing, client: () => clientOf(request), bytesMax: request.routeOptions.bodyLimit ?? bodyBytesMax });
+    body.once('error', () => leaveUnread(request, reply));
+    reply.raw.once('close', () => {
+      body.destroy();
+      // Node.js discards the rest of a body only if nothing reads it.
+      payload.unpipe(body).resume();
+    });
+    // Not `pipeline`, which would close the connection before the client has got its refusal.
+    done(null, payload.pipe(body));
   });
 }
 

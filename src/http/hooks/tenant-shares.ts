@@ -1,6 +1,6 @@
 /** Prices requests in a node's time, and makes them wait for their tenant's share of it. */
 import { pipeline, Readable, Transform } from 'node:stream';
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { Lane, Shares } from '../../access/index.ts';
 import { clientOf, onceEnded } from './callers.ts';
 import { callsModel, isReading, lastingOf } from './rights.ts';
@@ -18,24 +18,24 @@ const LARGE_KINDS_MAX = 10_000;
 /** Covers every route registered on `api` afterwards. `waitMs`: longest wait for a share. */
 export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number): void {
   const calls = new WeakMap<FastifyRequest, { readonly lane: Lane; start?: number }>();
-  // Calls of unknown size that were large, and likely will be again.
+  // Reads that were large, and likely will be again.
   const large = new Set<string>();
-  const laneOf = (request: FastifyRequest, bytes: number | null): Lane => {
+  const laneOf = (request: FastifyRequest, bytes: number): Lane => {
     const lasting = lastingOf(request);
     // A stream pays for each page that it reads, and holds no deposit.
     if ((request.call.lane === 'long' && lasting !== 'stream') || lasting === 'export')
       return 'long';
-    const isKnown = bytes !== null && !isReading(request.method);
-    return (isKnown ? bytes > SMALL_BYTES : large.has(kindOf(request))) ? 'long' : 'short';
+    const isLarge = isReading(request.method) ? large.has(kindOf(request)) : bytes > SMALL_BYTES;
+    return isLarge ? 'long' : 'short';
   };
   let hasTenants = false;
-  api.addHook('onRequest', (request, reply, done) => {
+  const enter = (request: FastifyRequest, reply: FastifyReply, done: (error?: Error) => void) => {
     const { tenant } = request.grant;
     hasTenants ||= tenant !== '';
     const isShort = request.call.on === 'context' || request.call.isInteractive;
     if (tenant !== '' || (hasTenants && isShort)) shares.touch(tenant);
     if (tenant === '') return done();
-    const bytes = announcedBytes(request);
+    const bytes = announcedBytes(request) ?? bodyOf(request).length;
     const lane = laneOf(request, bytes);
     const hasDeposit = lane === 'long' && !callsModel(request);
     const costMs = hasDeposit ? DEPOSIT_MS : PRICE_MS.call;
@@ -47,10 +47,17 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     const turn = shares.enter(tenant, lane, { costMs, waitMs, client: () => clientOf(request) });
     if (turn === null) return start();
     turn.then(start, (refusal: Error) => {
-      if ((bytes ?? Infinity) > SMALL_BYTES) leaveUnread(request, reply);
+      if (bytes > SMALL_BYTES && request.body === undefined) leaveUnread(request, reply);
       done(refusal);
     });
-  });
+  };
+  // The size decides the lane, so a body without a length enters once it has arrived.
+  api.addHook('onRequest', (request, reply, done) =>
+    announcedBytes(request) === null ? done() : enter(request, reply, done),
+  );
+  api.addHook('preValidation', (request, reply, done) =>
+    announcedBytes(request) === null ? enter(request, reply, done) : done(),
+  );
   // The body has arrived.
   api.addHook('preHandler', (request, _reply, done) => {
     const call = hasTenants ? calls.get(request) : undefined;
@@ -71,14 +78,14 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     const sized = isReading(request.method) ? payload : request.body;
     const isLarge = Buffer.isBuffer(sized) ? sized.length > SMALL_BYTES : sized instanceof Readable;
     if (large.size >= LARGE_KINDS_MAX) large.clear();
-    if (isLarge && call.lane === 'short') large.add(kindOf(request));
+    if (isLarge && isReading(request.method)) large.add(kindOf(request));
     if (isLarge || request.call.lane === 'long') shares.pay(tenant, call.lane, 0, call.start);
     done(null, payload instanceof Readable ? paced(payload, tenant, shares) : payload);
   });
 }
 
-function kindOf({ method, call, grant, params }: FastifyRequest): string {
-  return `${call.name} ${isReading(method) ? (params as { id?: string }).id : ''} ${grant.tenant}`;
+function kindOf({ call, grant, params }: FastifyRequest): string {
+  return `${call.name} ${(params as { id?: string }).id} ${grant.tenant}`;
 }
 
 /** An answer that is read from disk as it goes, such as an export or a file: each chunk in turn. */

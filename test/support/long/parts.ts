@@ -108,6 +108,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'gateway/rules/held',
       'gateway/rules/large',
       'gateway/rules/sizes',
+      'http/overload/large-uploads',
       'ingest/large-texts',
       'ingest/tokens',
       'jobs/cooling',
