@@ -17,6 +17,7 @@ import { JsonScanner, parseJson } from './scanner.ts';
 import { withAppDefaults, type AppDefaults } from './app-defaults.ts';
 import { settingsToCreate, type NewSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from '../base/validation.ts';
+import { isUnset, isUnsetJson, withoutUnsetFields } from './unset-fields.ts';
 
 /** Soft limits, from configuration. */
 export interface IngestLimits {
@@ -84,13 +85,14 @@ const VERSION = { min: 0, max: Number.MAX_SAFE_INTEGER - 1, absent: -1 };
 /** Validates the body of POST …/messages. Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large. */
 export function parseAppend(body: Buffer, limits: IngestLimits, defaults?: AppDefaults): ParsedAppend {
   const { messages, fields, create } = parseBody(body, 'append', limits);
-  const many = 'messages' in fields;
-  if (many === 'message' in fields) throw invalid(many ? 'messages' : 'message', 'Send either "message" (one object) or "messages" (a list), not both.');
+  const hasOne = 'message' in fields && (fields['message'] !== null || !('messages' in fields));
+  const many = 'messages' in fields && !(hasOne && isUnset(fields['messages']));
+  if (many === hasOne) throw invalid(many ? 'messages' : 'message', 'Send either "message" (one object) or "messages" (a list), not both.');
   const upsert = fields['upsert'] ?? false;
   if (typeof upsert !== 'boolean') throw invalid('upsert', 'upsert must be true or false.');
   const list = many ? drafts(body, messages, fields['messages'], { name: 'messages', min: 1 }, limits) : withinBounds([draft(body, messages[0], fields['message'], 'message', limits)], 'message');
   return {
-    messages: fields['imported'] === undefined ? list : withImportedAuthors(list, [fields['messages'] ?? fields['message']].flat()),
+    messages: fields['imported'] === undefined ? list : withImportedAuthors(list, [fields[many ? 'messages' : 'message']].flat()),
     ifVersion: integer(fields['if_version'], 'if_version', VERSION),
     many,
     upsert,
@@ -190,7 +192,7 @@ class BodyScan {
 
   run(fields: readonly string[]): void {
     const { scanner } = this;
-    if (scanner.peekIsObject()) this.members(fields, '', (field) => this.bodyField(fields[field]));
+    if (scanner.peekIsObject()) this.members(fields, '', (field) => void this.bodyField(fields[field]));
     else scanner.skipValue();
     scanner.end();
   }
@@ -222,10 +224,11 @@ class BodyScan {
     this.members(MESSAGE_FIELDS, path, (field) => {
       const start = scanner.position;
       if ((field === PARTS_FIELD || field === CONTENT_FIELD) && scanner.peekIsArray()) this.parts(spans.parts);
+      else if (field < 0) return isUnsetJson(scanner.readValue());
       else scanner.skipValue();
-      if (field < 0) return;
       spans.fields[2 * field] = start;
       spans.fields[2 * field + 1] = scanner.position;
+      return false;
     });
     spans.end = scanner.position;
     this.messages.push(spans);
@@ -241,20 +244,19 @@ class BodyScan {
     }
   }
 
-  /** Calls `value` at the value of each member, with the index of its key in `fields` or -1. It must consume the value. */
-  private members(fields: readonly string[], path: string, value: (field: number) => void): void {
+  /** Calls `value` at the value of each member, with the index of its key in `fields` or -1. It must consume the value, and returns true to forgive an unknown key. */
+  private members(fields: readonly string[], path: string, value: (field: number) => boolean | undefined): void {
     const { scanner } = this;
     let seen = 0;
     scanner.open();
     while (scanner.nextMember()) {
       const field = scanner.keyIn(fields);
-      if (this.problem === null && (field < 0 || (seen & (1 << field)) !== 0)) {
-        const name = scanner.key();
-        const message = field < 0 ? `Unknown field "${name}". Allowed here: ${fields.join(', ')}.` : `Field "${name}" is given twice. Send it once.`;
-        this.problem = invalid(path === '' ? name : `${path}.${name}`, message);
-      }
+      const name = this.problem === null && (field < 0 || (seen & (1 << field)) !== 0) ? scanner.key() : null;
       if (field >= 0) seen |= 1 << field;
-      value(field);
+      const isForgiven = value(field) === true;
+      if (name === null || isForgiven) continue;
+      const message = field < 0 ? `Unknown field "${name}". Allowed here: ${fields.join(', ')}.` : `Field "${name}" is given twice. Send it once.`;
+      this.problem = invalid(path === '' ? name : `${path}.${name}`, message);
     }
   }
 }
@@ -286,8 +288,9 @@ function withinBounds(list: MessageDraft[], path: string): MessageDraft[] {
   throw new ApiError('payload_too_large', `The body has ${found}. Send the messages in several calls.`, { path });
 }
 
-function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, path: string, limits: IngestLimits): MessageDraft {
-  if (!isObject(value)) throw invalid(path, `${path} must be an object with "role" and "parts".`);
+function draft(body: Buffer, spans: MessageSpans | undefined, given: unknown, path: string, limits: IngestLimits): MessageDraft {
+  if (!isObject(given)) throw invalid(path, `${path} must be an object with "role" and "parts".`);
+  const value = withoutUnsetFields(given);
   if (spans === undefined) throw new Error(`no span for ${path}`);
   const respelled = inApiSpelling(value, () => body.toString('utf8', spans.start, spans.end));
   if (respelled !== null) {
@@ -300,7 +303,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   if (id !== undefined && !isMessageId(id)) throw invalid(`${path}.id`, `id must be a string of at most ${ID_BYTES_MAX} bytes in valid Unicode, and not "." or "..".`);
   if (metadata !== undefined && !isObject(metadata)) throw invalid(`${path}.metadata`, 'metadata must be a JSON object.');
   if (parts !== undefined && content !== undefined) throw invalid(`${path}.content`, 'Send either parts or content, not both.');
-  const chat = content === null || spans.fields.length > 2 * FIRST_CHAT_FIELD ? chatDraft(body, spans, value, path) : null;
+  const chat = content === null || (spans.fields.length > 2 * FIRST_CHAT_FIELD && CHAT_MESSAGE_FIELDS.some((name) => name in value)) ? chatDraft(body, spans, value, path) : null;
   // The count of a large text that was read from here may be higher.
   const countMax = value['inserted_at'] === undefined ? TOKEN_COUNT_MAX : Number.MAX_SAFE_INTEGER;
   const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: countMax, absent: -1 });
