@@ -40,6 +40,7 @@ import { compileValidator, Sender, type ApiRouteDeps, type RouteDeps, type Schem
 import { mountClusterRoutes, mountNodeRoutes } from './routes/operator-routes.ts';
 import { mountRecallRoutes } from './routes/recall-routes.ts';
 import { limitTenants } from './hooks/tenant-limits.ts';
+import { mendSurrogates } from './hooks/well-formed.ts';
 import { shareTime } from './hooks/tenant-shares.ts';
 import { mountUpstreamRoutes } from './routes/upstream-routes.ts';
 import { mountWindowRoutes } from './routes/window-routes.ts';
@@ -118,6 +119,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   if (deps.leaders !== undefined) nameLeaders(api, deps.leaders);
   const limits = { bodyBytesMax: config.bodyBytesMax, waitMs: config.requestTimeoutMs, clientOf };
   limitBodies(api, limits);
+  mendSurrogates(api);
   const routeDeps: ApiRouteDeps = { ...deps, clientOf, record, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
