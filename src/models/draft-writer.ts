@@ -93,7 +93,10 @@ export class DraftWriter {
     try {
       const isStopped = await write(this.#unconfirmed);
       this.#unconfirmed = null;
-      if (isStopped) onEnded(new ApiError('draft_ended', 'Somebody has stopped this answer.'));
+      if (isStopped)
+        onEnded(
+          new ApiError('draft_ended', 'Somebody has stopped this answer.', { reason: 'stopped' }),
+        );
     } catch (error) {
       this.#failed(error);
     } finally {

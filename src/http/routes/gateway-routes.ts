@@ -142,8 +142,7 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const turn = protocol && turnOf(request, { protocol, body }, deps);
   if (turn !== null) {
     return gateway.answer({ ...call, ...turn, assertBelowLimit }).catch((error: unknown) => {
-      if (!isErasure(error) || !mayRetryConflict(request, turn)) throw error;
-      throw new ApiError('context_not_found', 'An erasure has ended this call.');
+      throw mayRetryConflict(request, turn) ? withoutConflict(error) : error;
     });
   }
 
@@ -156,7 +155,16 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   return gateway.passOnAfter(path, { ...call, ...after }, after.destination.context);
 }
 
-/** Whether a retry after 409 might store erased text again. The AI SDK ignores `x-should-retry`. */
+/** A call that somebody has ended must not be repeated, and no common client repeats a 404. */
+function withoutConflict(error: unknown): unknown {
+  if (isErasure(error)) return new ApiError('context_not_found', 'An erasure has ended this call.');
+  if (!(error instanceof ApiError) || error.code !== 'draft_ended') return error;
+  const { reason } = error.fields;
+  const isEnded = reason === 'stopped' || reason === 'deleted';
+  return isEnded ? new ApiError('not_found', error.message, { reason }) : error;
+}
+
+/** Whether a retry after 409 might store a withdrawn question again. The AI SDK ignores `x-should-retry`. */
 function mayRetryConflict({ headers }: FastifyRequest, { destination: { kind } }: Turn): boolean {
   return kind === 'sought' || kind === 'new' || String(headers['user-agent']).includes('ai-sdk');
 }
@@ -259,7 +267,7 @@ function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps)
 
 function modelBodyOf(request: FastifyRequest, member: string): ModelBody | null {
   if (isReading(request.method)) return null;
-  // A body that was compressed, or had no Content-Length, has been counted with a larger size.
+  // A body that was compressed has been counted with a larger size.
   request.bodyPlace?.shrink(bodyOf(request).length);
   const onWait: OnWait = (waiting) => {
     request.body = NO_BODY;
