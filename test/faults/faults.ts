@@ -477,6 +477,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/sdk/vectors/load.test.ts',
     test: 'a slow leader beside fast ones gets few repeats',
   },
+  'queue-forgets-outcome': {
+    source: 'sdk/src/client/transport.ts',
+    from: 'progress.isUnknown ? withUnknownOutcome(expired) : expired',
+    to: 'expired',
+    file: 'test/sdk/vectors/load.test.ts',
+    test: 'a retry that times out in the queue keeps the unknown outcome of a lost answer',
+  },
   'free-retries': {
     source: 'sdk/src/client/in-flight-and-retry-limits.ts',
     from: 'this.#tokens--;',

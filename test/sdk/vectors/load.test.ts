@@ -13,6 +13,7 @@ interface Load {
   readonly refuses_until?: number | undefined;
   readonly lost?: string | undefined;
   readonly lost_every?: number | undefined;
+  readonly lost_first?: boolean;
   readonly slow_leader?: number | undefined;
   readonly answer?: 'conflict';
   readonly timeout?: number | undefined;
@@ -46,6 +47,7 @@ async function simulate(t: TestContext, load: Load) {
       init?.signal?.addEventListener('abort', reject);
       if (new URL(String(url)).pathname[1] === load.lost) return;
       if (load.lost_every && number % load.lost_every === 0) return;
+      if (load.lost_first && number === 1) return;
       const slow = String(url).includes('/slow/') ? load.slow_leader : undefined;
       const latency = slow ?? load.latencies[number % load.latencies.length] ?? 0;
       void sleep(freeAt - now() + latency).then(resolve);
@@ -186,4 +188,13 @@ test('in an edge runtime no call waits for another', async (t) => {
   const calls = times(100, () => append(chat));
   await play(t, calls);
   assert.equal(seen.open, 100);
+});
+
+test('a retry that times out in the queue keeps the unknown outcome of a lost answer', async (t) => {
+  const { chat } = await simulate(t, { ...STEADY, refuses_until: 99, lost_first: true });
+  const expected = { code: 'overloaded', outcome: 'unknown' };
+  const lost = assert.rejects(append(chat), expected);
+  // These calls use up the retry budget, so the first call ends in its queue.
+  const others = times(200, () => assert.rejects(append(chat), { outcome: 'not_applied' }));
+  await play(t, lost, others);
 });
