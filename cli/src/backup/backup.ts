@@ -9,6 +9,8 @@ import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/p
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { retryAfterMsOf, shouldRetryOf } from '../../../sdk/src/client/retry-headers.ts';
+import { RETRY_AFTER_MS_MAX } from '../../../sdk/src/client/transport.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 import { CHOICE_HEADERS, MANIFEST, UNFINISHED, type LostContext } from '../../../src/base/backup-stream.ts';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
@@ -214,11 +216,19 @@ class GroupCopier {
       }
       const { message = `HTTP ${status}` } = (await response.json().catch(() => ({}))) as { readonly message?: string };
       if (status !== 429) throw new (status >= 500 || status === 408 ? Error : PermanentError)(message);
+      const waitMs = waitAfterLimit(response.headers);
+      if (waitMs === null) throw new PermanentError(message);
       // The node sends other groups first, however long they take.
       this.#lastRefusal = message;
-      await sleep(1000 * (Number(response.headers.get('retry-after')) || 1), undefined, { signal });
+      await sleep(waitMs, undefined, { signal });
     }
   }
+}
+
+/** Milliseconds until a 429 is retried; null if it is final. */
+export function waitAfterLimit(headers: Headers): number | null {
+  if (shouldRetryOf(headers) === false) return null;
+  return Math.min(RETRY_AFTER_MS_MAX, Math.max(1000, retryAfterMsOf(headers)));
 }
 
 async function summed(folder: string, name: string): Promise<File> {

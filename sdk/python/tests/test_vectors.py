@@ -18,6 +18,7 @@ CALLS = {
     "compact": lambda client, name: client.context(name).compact([]),
     "guarded": lambda client, name: client.context(name).compact([], if_version=1),
     "clear": lambda client, name: client.delete_context(name, purge=True, keep_id=True),
+    "follow": lambda client, name: list(client.context(name).draft("d").stream()),
 }
 
 

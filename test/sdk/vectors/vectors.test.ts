@@ -23,6 +23,7 @@ const CALLS: Record<string, (client: Client, id: string) => Promise<unknown>> = 
   compact: (client, id) => client.context(id).compact([]),
   guarded: (client, id) => client.context(id).compact([], { if_version: 1 }),
   clear: (client, id) => client.deleteContext(id, { purge: true, keep_id: true }),
+  follow: (client, id) => client.context(id).draft('d').stream().next(),
 };
 
 function answerOf(name = ''): Response {

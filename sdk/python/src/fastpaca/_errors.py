@@ -1,16 +1,27 @@
-"""The one error class of the client."""
+"""The one error class of the client, and the reading of a refusal: its body, and its headers about retries."""
 
 from __future__ import annotations
 
+import calendar
 import json
 import re
-from collections.abc import Iterator
+import time
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Literal
 
 Outcome = Literal["not_applied", "unknown"]
 NOT_KNOWN = r"Unknown field|The query parameter .* is not known|\S+ is not a known field|There is no \w+ at this path"
 """Refusals of a field, a parameter or a call that the node does not know."""
+OWN_CLOCK_WAIT_MAX = 5.0
+"""Without a ``Date`` header, a wrong clock in the client must not stall a call or end it."""
+MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+DAY = r"(?P<day>[0-2]?\d|3[01])"
+MONTH = f"(?P<month>{'|'.join(MONTHS)})"
+YEAR = r"(?P<year>(?:19|2\d)?\d\d)"
+TIME = r"(?P<time>[0-2]\d:[0-5]\d:[0-6]\d)"
+HTTP_DATES = (rf"\w+, {DAY}[ -]{MONTH}[ -]{YEAR} {TIME} GMT", rf"\w+ {MONTH} +{DAY} {TIME} {YEAR}")
+"""RFC 9110 §5.6.7. ``email.utils`` would also accept impossible dates."""
 
 
 class FastpacaError(Exception):
@@ -98,3 +109,33 @@ def refusal(url: str, status: int, request_id: str | None, body: bytes) -> Fastp
         outcome="unknown" if is_unknown else "not_applied",
         details=answer,
     )
+
+
+def should_retry_of(headers: Mapping[str, str]) -> bool | None:
+    """None if the header is absent or unreadable."""
+    return {"true": True, "false": False}.get(headers.get("x-should-retry", "").strip().lower())
+
+
+def retry_after_of(headers: Mapping[str, str]) -> float:
+    """Seconds. Zero if the header is absent, unreadable or in the past."""
+    value = headers.get("retry-after", "").strip()
+    if re.fullmatch(r"\d+(\.\d+)?", value, re.ASCII):
+        return float(value)
+    retry_at = _parse_http_date(value)
+    if retry_at is None:
+        return 0
+    answered_at = _parse_http_date(headers.get("date", "").strip())
+    if answered_at is not None:
+        return max(0, retry_at - answered_at)
+    return max(0, min(OWN_CLOCK_WAIT_MAX, retry_at - time.time()))
+
+
+def _parse_http_date(text: str) -> int | None:
+    fields = next(filter(None, (re.fullmatch(form, text, re.ASCII) for form in HTTP_DATES)), None)
+    if fields is None:
+        return None
+    year = int(fields["year"])
+    if year < 100:
+        year += 2000 if year < 70 else 1900
+    month = MONTHS.index(fields["month"]) + 1
+    return calendar.timegm((year, month, int(fields["day"]), *map(int, fields["time"].split(":"))))

@@ -21,7 +21,7 @@ from uuid import UUID
 
 import httpx
 
-from ._errors import FastpacaError, refusal
+from ._errors import FastpacaError, refusal, retry_after_of, should_retry_of
 from ._http import NETWORK_ERRORS, NOT_SENT, Answer, exchange, watch
 from ._limits import UNLIMITED, Admission
 from ._net import Net
@@ -91,11 +91,14 @@ class Request:
 
 
 class AttemptFailed(Exception):
-    def __init__(self, error: FastpacaError, *, is_transient: bool, retry_after: float = 0) -> None:
+    def __init__(
+        self, error: FastpacaError, *, is_transient: bool, retry_after: float = 0, should_retry: bool | None = None
+    ) -> None:
         super().__init__()
         self.error = error
         self.is_transient = is_transient
         self.retry_after = retry_after
+        self.should_retry = should_retry
 
 
 class Transport:
@@ -316,10 +319,12 @@ class Transport:
                     may_renew = False
                     continue
                 is_out = retries is not None and attempt + 1 >= len(urls) * (retries + 1)
-                is_refused = not failure.is_transient or failure.retry_after > RETRY_AFTER_MAX
+                # A proxy cannot know whether a write is safe to repeat.
+                is_transient = failure.is_transient or (failure.should_retry is True and repeat != "never")
+                is_refused = not is_transient or failure.should_retry is False or failure.retry_after > RETRY_AFTER_MAX
                 if is_out or is_refused or (repeat == "never" and is_unknown):
                     # The last answer counts only if it is one, and if it is about all attempts.
-                    if is_unknown and (failure.is_transient or repeat != "always"):
+                    if is_unknown and (is_transient or repeat != "always"):
                         error = _with_unknown_outcome(error)
                     raise error from failure.__cause__
                 pause = 0 if was_silent else backoff(attempt // len(urls))
@@ -393,11 +398,14 @@ class Transport:
                 sent.extensions["timeout"]["read"] = SILENCE_MAX
             return await read(answer, deadline)
         error = refusal(url, answer.status, answer.headers.get("x-request-id"), await answer.body(deadline))
-        retry_after = answer.headers.get("retry-after", "")
-        seconds = float(retry_after) if retry_after.isdigit() else 0.0
+        seconds = retry_after_of(answer.headers)
         # Only a purge makes room. A node that is still counting asks for a wait of one second.
-        is_full = error.details.get("limit") == "contexts" and seconds > 1
-        raise AttemptFailed(error, is_transient=answer.status in TRANSIENT and not is_full, retry_after=seconds)
+        if error.details.get("limit") == "contexts" and seconds > 1:
+            raise AttemptFailed(error, is_transient=False)
+        should_retry = should_retry_of(answer.headers)
+        raise AttemptFailed(
+            error, is_transient=answer.status in TRANSIENT, retry_after=seconds, should_retry=should_retry
+        )
 
     def _headers(self, request: Request) -> dict[bytes, bytes]:
         key = self._key() if callable(self._key) else self._key
