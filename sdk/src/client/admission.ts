@@ -1,6 +1,6 @@
 /** Takes the attempts of one call through the client's limits. Its retries share one timeout. */
 import { FastpacaError } from './errors.ts';
-import type { Lane, Place } from './in-flight-and-retry-limits.ts';
+import { UNLEASED, type Lane, type Place } from './in-flight-and-retry-limits.ts';
 import type { WaitQueue } from './wait-queue.ts';
 
 /** A short timeout is meant for one attempt, and must not fail a burst. */
@@ -26,6 +26,7 @@ export class Admission {
   readonly #leftMs: Record<Wait, number>;
   #waitedMs = 0;
   #place: Place | null = null;
+  #address: number | null = null;
   #hasToken = false;
 
   constructor(lane: Lane, { timeoutMs, isPatient, signal }: WaitLimits) {
@@ -42,7 +43,10 @@ export class Admission {
   }
 
   /** `failure`: that of the previous attempt. Returns the call's error if its time is up. */
-  async enter(failure: FastpacaError | null): Promise<FastpacaError | null> {
+  async enter(
+    failure: FastpacaError | null,
+    { wasSilent = false } = {},
+  ): Promise<FastpacaError | null> {
     const { places, budget } = this.#lane;
     const wait = failure === null ? 'first' : 'retry';
     if (budget !== undefined && failure?.code === 'overloaded') {
@@ -50,17 +54,34 @@ export class Admission {
       if (!this.#hasToken) return failure;
     }
     if (places === undefined) return null;
-    this.#place = places.queue.tryTake() ?? (await this.#wait(places.queue, wait));
+    // A call that leaves a dead connection has had its turn.
+    this.#place = wasSilent ? places.tryBypass() : null;
+    this.#place ??= places.queue.tryTake() ?? (await this.#wait(places.queue, wait));
     if (this.#place !== null) return null;
     const message = `The call waited ${Math.round(this.#waitedMs)} ms behind other calls of this client. Make fewer calls at once, or add nodes.`;
     return failure ?? new FastpacaError(message, { code: 'overloaded', status: 429 });
   }
 
+  /** The address for a first attempt. Any node passes a call on to its leader. */
+  uncrowded(preferred: number): number {
+    return this.#lane.places?.uncrowded(preferred) ?? preferred;
+  }
+
+  /** Counts the attempt as open at this address, until `leave`. */
+  sendTo(address: number): void {
+    // Calls that leave a lost machine together must not make the next node look hung.
+    if (this.#place?.number === UNLEASED) return;
+    this.#address = address;
+    this.#lane.places?.countAt(address, 1);
+  }
+
   /** Every answer that is not transient is a success, also a 404 or 409. */
   leave(hasSucceeded: boolean): void {
+    if (this.#address !== null) this.#lane.places?.countAt(this.#address, -1);
     if (this.#place !== null) this.#lane.places?.release(this.#place, hasSucceeded);
     if (hasSucceeded) this.#lane.budget?.succeeded(this.#hasToken);
     this.#place = null;
+    this.#address = null;
     this.#hasToken = false;
   }
 

@@ -1,6 +1,6 @@
 """Limits on the load that a client causes: places for requests in flight, and a retry budget.
 
-The rules are those of sdk/src/client/in-flight-and-retry-limits.ts and admission.ts. In addition, open requests have a ceiling, and a
+The rules are those of sdk/src/client/in-flight-and-retry-limits.ts and admission.ts. In addition, a
 call that was never sent waits for as long as others succeed.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import Counter
 from typing import NamedTuple
 
 from ._errors import FastpacaError
@@ -17,6 +18,8 @@ from ._wait_queue import Order, Permit, WaitQueue
 PLACES = 64
 OPEN_MAX = 256
 """Bounds the sockets of a lane: it includes requests without a lease."""
+CROWDED = (OPEN_MAX - PLACES) // 2
+"""New calls avoid an address with this many open requests, so two hung nodes leave all places."""
 UNLEASED = 0
 """The place of a request that has bypassed the queue."""
 QUEUE_TIMEOUT_MIN = 30
@@ -41,6 +44,8 @@ class Places:
         self.queue: WaitQueue[int] = WaitQueue(self._take, lambda place: self.release(place, False), order)
         self._taken_at: dict[int, float] = {}
         self._open = 0
+        self._open_at: Counter[int] = Counter()
+        """Open requests by the index of their address."""
         self._count = 0
         self._newest_success = 0
         self._overtaken_lease = LEASE
@@ -52,6 +57,15 @@ class Places:
                 return None
             self._open += 1
             return UNLEASED
+
+    def uncrowded(self, preferred: int, addresses: int) -> int:
+        """The preferred address, or the next one that is not crowded."""
+        in_turn = ((preferred + step) % addresses for step in range(addresses))
+        return next((address for address in in_turn if self._open_at[address] < CROWDED), preferred)
+
+    def count_at(self, address: int, change: int) -> None:
+        with self.queue.lock:
+            self._open_at[address] += change
 
     def release(self, place: int, has_succeeded: bool) -> None:
         with self.queue.lock:
@@ -139,6 +153,7 @@ class Admission:
         self._timeout = max(timeout, QUEUE_TIMEOUT_MIN) if is_patient else timeout
         self._waited = 0.0
         self._place: int | None = None
+        self._address: int | None = None
         self._has_token = False
 
     async def enter(self, failure: FastpacaError | None, *, was_silent: bool = False) -> FastpacaError | None:
@@ -163,14 +178,28 @@ class Admission:
             status=429,
         )
 
+    def uncrowded(self, preferred: int, addresses: int) -> int:
+        """The address for a first attempt. Any node passes a call on to its leader."""
+        return self._lane.places.uncrowded(preferred, addresses) if self._lane.places else preferred
+
+    def send_to(self, address: int) -> None:
+        """Counts the attempt as open at this address, until ``leave``."""
+        # Calls that leave a lost machine together must not make the next node look hung.
+        if self._lane.places and self._place != UNLEASED:
+            self._address = address
+            self._lane.places.count_at(address, 1)
+
     def leave(self, has_succeeded: bool) -> None:
         """Every answer that is not transient is a success, also a 404 or 409."""
         places, budget = self._lane
+        if places and self._address is not None:
+            places.count_at(self._address, -1)
         if places and self._place is not None:
             places.release(self._place, has_succeeded)
         if budget and has_succeeded:
             budget.succeeded(self._has_token)
         self._place = None
+        self._address = None
         self._has_token = False
 
     async def _wait(self, queue: WaitQueue[Permit], *, is_first: bool = False) -> Permit | None:

@@ -283,6 +283,9 @@ class Transport:
             raise expired
         # Chosen after the wait, in which a node may have failed.
         urls, first = self.urls, self._nodes.first(request.group, may_probe=repeat == "always")
+        # Only a call that can be repeated tries an address that may be down.
+        if repeat == "always":
+            first = admission.uncrowded(first, len(urls))
         ready_at: dict[str, float] = {}
         is_unknown, may_renew = False, callable(self._key)
         error: FastpacaError | None = None
@@ -336,6 +339,7 @@ class Transport:
     ) -> T:
         """Releases the place that ``admission`` holds."""
         has_succeeded = False
+        admission.send_to(index)
         try:
             asking = self._ask(index, request, read, is_new=is_new, is_hasty=is_hasty)
             result = await self.net.within(self._timeout, asking)
