@@ -27,3 +27,21 @@ class SilenceTest(unittest.IsolatedAsyncioTestCase):
                 draft.finish(answer)
         self.assertEqual(chat.info()["message_count"], 2)
         run.until("the timers to end", lambda: all(t.name != "fastpaca-draft" for t in threading.enumerate()))
+
+    async def test_silent_writers_hear_that_the_node_has_ended_their_drafts(self) -> None:
+        client = Client()
+        endings = {
+            "rewind": lambda chat: chat.rewind(0),
+            "draft deleted": lambda chat: chat.draft("d").delete(),
+            "context deleted": lambda chat: client.delete_context(chat.id),
+            "context erased": lambda chat: client.delete_context(chat.id, purge=True),
+        }
+        for name, end in endings.items():
+            with self.subTest(name):
+                chat, stopped = client.context(new_id()), asyncio.Event()
+                chat.append({"role": "user", "content": "When?"})
+                async with AsyncClient() as writer:
+                    draft = writer.context(chat.id).draft("d", on_stop=stopped.set)
+                    await draft.open()
+                    end(chat)
+                    await asyncio.wait_for(stopped.wait(), 30)

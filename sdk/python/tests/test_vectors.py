@@ -74,7 +74,7 @@ class VectorsTest(unittest.TestCase):
     def play_draft(self, vector):
         def answer(request):
             methods.append(request.method)
-            return answer_of("open" if self.now < 25 else vector["answer"])
+            return answer_of("open" if self.now < vector.get("from", 25) else vector["answer"])
 
         self.now, methods, others = 0, [], set(threading.enumerate())
         draft = scripted(answer, "http://127.0.0.1", retries=0).context("c").draft("d")
@@ -83,3 +83,37 @@ class VectorsTest(unittest.TestCase):
             timer.join(60)
         found = {"polls": methods.count("GET"), "renewals": methods.count("POST") - 1, "stopped": draft.stopped}
         self.assertEqual(found, {name: vector[name] for name in found})
+
+    def test_chunks(self) -> None:
+        self.enterContext(mock.patch("fastpaca._keep_alive.KeepAlive.start"))
+        for vector, method in itertools.product(VECTORS["chunks"], ("add", "write")):
+            with self.subTest(vector["answer"], method=method):
+                self.play_chunk(vector, method)
+
+    def play_chunk(self, vector, method):
+        def answer(request):
+            return answer_of("open" if request.url.path.endswith("/drafts") else vector["answer"])
+
+        on_stop = mock.Mock()
+        with scripted(answer, "http://127.0.0.1", retries=0) as client:
+            draft = client.context("c").draft("d", on_stop=on_stop)
+            with self.assertRaises(FastpacaError):
+                getattr(draft, method)("chunk")
+                draft.open()
+        self.assertEqual((draft.stopped, on_stop.call_count), (vector["stopped"], int(vector["stopped"])))
+
+    def test_the_writers_own_finish_is_no_stop(self) -> None:
+        def answer(request):
+            if request.method == "GET":
+                is_finishing.wait(60)
+                return answer_of("ended")
+            if request.url.path.endswith("/finish"):
+                is_finishing.set()
+                for timer in set(threading.enumerate()) - others:
+                    timer.join(60)
+            return answer_of("open")
+
+        is_finishing, others = threading.Event(), set(threading.enumerate())
+        draft = scripted(answer, "http://127.0.0.1").context("c").draft("d")
+        draft.finish({"role": "assistant", "content": "Hi"})
+        self.assertFalse(draft.stopped)

@@ -1,6 +1,6 @@
 /** Drafts: answers that are stored while they are written, and read from any offset. */
 import { collectorOf, type Added, type Collector } from './collector.ts';
-import { FastpacaError, hasCode } from './errors.ts';
+import { endsDraft, FastpacaError, hasCode } from './errors.ts';
 import { Subscription, type Feed, type ServerEvent } from './subscription.ts';
 import { IMPATIENT, pause, TRANSIENT, type Call, type Transport } from './transport.ts';
 import type { AppendOptions, AskWindow, Appended, AppendedList, CallOptions, DraftOptions, MessageInput, ReturnedMessage, WindowRequest, WithWindow } from './types.ts';
@@ -18,6 +18,8 @@ const SILENCE_MS_MAX = 15 * 60_000;
 /** `delete` waits so long for chunks that readers lack. */
 const LAST_CHUNKS_MS = 1000;
 const TTL_SECONDS_DEFAULT = 60;
+/** A node looks for expired drafts every 5 s. */
+const EXPIRY_DELAY_MS = 10_000;
 
 /** Appends messages at a path, as the context does. */
 export type Append = (path: string, messages: object, options: AppendOptions, more?: object) => Promise<Appended | AppendedList>;
@@ -30,6 +32,11 @@ export class Draft {
    * @hidden
    */
   deliver = <T>(chunks: readonly string[], send: (chunks: readonly string[]) => Promise<T>): Promise<T> => send(chunks);
+  /**
+   * For adapters: aborted before `signal` if the node has ended the draft, so that no answer may be saved.
+   * @hidden
+   */
+  readonly endedByNode = new AbortController();
   readonly #transport: Transport;
   readonly #collector: Collector;
   readonly #append: Append;
@@ -52,6 +59,8 @@ export class Draft {
   /** Chunks were refused for good. Later ones are dropped, as they would leave a gap. */
   #isRefused = false;
   #isEnded = false;
+  /** The draft leaves the node's list before the answer to `finish` arrives. */
+  #isFinishing = false;
   #isWatched = false;
 
   constructor(transport: Transport, append: Append, { context, drafts }: { readonly context: string; readonly drafts: string }, id: string, options: DraftOptions) {
@@ -64,7 +73,10 @@ export class Draft {
     this.#options = options;
   }
 
-  /** Aborted when somebody calls `stop`. Pass it to the model call; then finish the draft with what there is. */
+  /**
+   * Pass it to the model call. Aborted when somebody calls `stop`: then finish the draft with what there is. Also aborted when
+   * the node ends the draft, for example after its question was edited: then `finish` throws.
+   */
   get signal(): AbortSignal {
     return this.#stop.signal;
   }
@@ -97,9 +109,14 @@ export class Draft {
       // The final messages do not depend on the chunks.
       if (!hasCode(error, 'payload_too_large') || this.#offset === null) throw error;
     });
-    const appended = await this.#append(`${this.#path}/finish`, messages, options);
-    this.#isEnded = true;
-    return appended;
+    this.#isFinishing = true;
+    try {
+      const appended = await this.#append(`${this.#path}/finish`, messages, options);
+      this.#isEnded = true;
+      return appended;
+    } finally {
+      this.#isFinishing = false;
+    }
   }
 
   /** Asks the writer to stop. Does nothing if the draft has ended. */
@@ -165,6 +182,7 @@ export class Draft {
       this.#failure = error;
       this.#isRefused ||= !(error instanceof FastpacaError && TRANSIENT.includes(error.status));
       if (this.#isRefused) [this.#sending, this.#waiting] = [null, []];
+      if (endsDraft(error)) this.#noteEnded();
     } finally {
       this.#writing = null;
       this.#isUrgent = false;
@@ -182,12 +200,12 @@ export class Draft {
   /** While no chunks are written, asks for a stop and renews the draft. Never throws. */
   async #watch(): Promise<void> {
     const { signal, ...settings } = this.#options;
-    const renewMs = ((settings.ttl_seconds ?? TTL_SECONDS_DEFAULT) * 1000) / 3;
+    const ttlMs = (settings.ttl_seconds ?? TTL_SECONDS_DEFAULT) * 1000;
+    const renewMs = ttlMs / 3;
     let [offset, writtenAt, renewedAt] = [this.#offset, performance.now(), performance.now()];
     this.#isWatched = true;
     while (performance.now() - writtenAt < SILENCE_MS_MAX) {
-      // The timer must not keep a process alive. Browsers return a number.
-      await new Promise((resolve) => Object(setTimeout(resolve, Math.min(WATCH_MS, renewMs))).unref?.());
+      await idle(Math.min(WATCH_MS, renewMs));
       if (this.#isEnded || this.#failure !== null) break;
       const now = performance.now();
       if (offset !== this.#offset) {
@@ -195,20 +213,43 @@ export class Draft {
         continue;
       }
       try {
-        const call = { path: this.#drafts, signal, retries: 0 };
-        const { drafts } = await this.#transport.send<{ drafts: { draft: string; stop: boolean }[] }>(call);
-        const own = drafts.find(({ draft }) => draft === this.id);
-        if (own === undefined) break;
-        if (own.stop) this.#stop.abort();
+        if (!(await this.#poll())) break;
         // Also after a stop: a tool may ignore the signal, and its writer must still finish.
         if (now - renewedAt < renewMs / 2) continue;
-        await this.#transport.send({ ...call, method: 'POST', body: { id: this.id, ...settings } });
+        await this.#transport.send({ method: 'POST', path: this.#drafts, body: { id: this.id, ...settings }, signal, retries: 0 });
         renewedAt = now;
       } catch (error) {
+        if (endsDraft(error)) this.#noteEnded();
         if (!(error instanceof FastpacaError) || (error.status >= 400 && error.status < 500 && error.status !== 429)) break;
       }
     }
     this.#isWatched = false;
+    if (performance.now() - writtenAt >= SILENCE_MS_MAX) await this.#watchExpiry(ttlMs);
+  }
+
+  /** A draft that is no longer renewed gets one more poll, when it should have expired. */
+  async #watchExpiry(ttlMs: number): Promise<void> {
+    await idle(ttlMs + EXPIRY_DELAY_MS);
+    if (this.#isEnded || this.#isWatched) return;
+    await this.#poll().catch((error: unknown) => {
+      if (endsDraft(error)) this.#noteEnded();
+    });
+  }
+
+  /** Aborts the signal if the draft is stopped or has ended. Returns whether it is open. */
+  async #poll(): Promise<boolean> {
+    const call = { path: this.#drafts, signal: this.#options.signal, retries: 0 };
+    const { drafts } = await this.#transport.send<{ drafts: { draft: string; stop: boolean }[] }>(call);
+    const own = drafts.find(({ draft }) => draft === this.id);
+    if (own === undefined) this.#noteEnded();
+    else if (own.stop) this.#stop.abort();
+    return own !== undefined;
+  }
+
+  #noteEnded(): void {
+    if (this.#isEnded || this.#isFinishing) return;
+    this.endedByNode.abort();
+    this.#stop.abort();
   }
 
   /** The newest open draft for `latest`; null if there is none. */
@@ -217,6 +258,12 @@ export class Draft {
     const { drafts } = await this.#transport.send<{ drafts: { draft: string }[] }>({ path: this.#drafts, signal });
     return drafts.at(-1)?.draft ?? null;
   }
+}
+
+/** A pause that keeps no process alive. */
+function idle(ms: number): Promise<void> {
+  // Browsers return a number.
+  return new Promise((resolve) => (setTimeout(resolve, ms) as { unref?: () => void }).unref?.());
 }
 
 class DraftFeed implements Feed<unknown> {

@@ -19,6 +19,7 @@ interface ErrorFacts {
 
 /** Refusals of a field, a parameter or a call that the node does not know. */
 const NOT_KNOWN = /^(Unknown field|The query parameter .* is not known|\S+ is not a known field|There is no \w+ at this path)/;
+const DRAFT_ENDINGS: readonly ErrorCode[] = ['draft_ended', 'draft_not_found', 'context_tombstoned', 'context_purged', 'context_not_found'];
 const UPGRADE = ' If the name is right, the node is older than this client: upgrade the nodes first.';
 const NO_FEED = 'The node has no feed of changes, so it is older than this client: upgrade the nodes first. If they are up to date, check baseUrl.';
 
@@ -83,4 +84,9 @@ function parse(text: string): { readonly message: string; readonly [field: strin
   } catch {
     return null;
   }
+}
+
+/** Whether the refusal of a call on an open draft shows that the node has ended it. */
+export function endsDraft(error: unknown): boolean {
+  return isErased(error) || DRAFT_ENDINGS.some((code) => hasCode(error, code));
 }

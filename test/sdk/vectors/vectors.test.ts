@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { startWriter } from '../../../sdk/src/adapters/ai-sdk/drafts.ts';
 import { createClient, type Client, type FastpacaError } from '../../../sdk/src/index.ts';
 import vectors from './vectors.json' with { type: 'json' };
 
@@ -74,18 +75,70 @@ for (const { name, nodes, has_tokens, steps } of vectors.calls) {
   });
 }
 
-for (const { name, answer, ...expected } of vectors.drafts) {
+for (const { name, answer, from = 25, ...expected } of vectors.drafts) {
   test(name, async (t) => {
     stopClock(t);
     let [polls, posts] = [0, 0];
     const fetch: typeof globalThis.fetch = async (_url, init) => {
       if (init?.method === 'GET') polls++;
       else posts++;
-      return answerOf(Date.now() < 25_000 ? 'open' : answer);
+      return answerOf(Date.now() < 1000 * from ? 'open' : answer);
     };
     const client = createClient({ baseUrl: 'http://127.0.0.1', retries: 0, fetch });
     const draft = await client.context('c').draft('d').open();
     for (let second = 0; second < 1000; second++) t.mock.timers.tick(await setImmediate(1000));
     assert.deepEqual({ polls, renewals: posts - 1, stopped: draft.signal.aborted }, expected);
+  });
+}
+
+/** An open draft. `answer` gets the method and path of each later call. */
+async function openDraft(t: TestContext, answer: (call: string) => Response | Promise<Response>) {
+  stopClock(t);
+  const fetch: typeof globalThis.fetch = async (url, init) => {
+    const call = `${init?.method} ${String(url).replace(/.*\/c/, '')}`;
+    return call === 'POST /drafts' ? answerOf('open') : answer(call);
+  };
+  return createClient({ baseUrl: 'http://127.0.0.1', retries: 0, fetch })
+    .context('c')
+    .draft('d')
+    .open();
+}
+
+async function passSeconds(t: TestContext, seconds: number): Promise<void> {
+  for (let left = seconds; left >= 0; left--) t.mock.timers.tick(await setImmediate(1000));
+}
+
+for (const { answer, stopped } of vectors.chunks) {
+  test(`a chunk that gets "${answer}" ${stopped ? 'aborts' : 'keeps'} the signal`, async (t) => {
+    const draft = await openDraft(t, () => answerOf(answer));
+    await assert.rejects(draft.add('chunk').then(() => draft.open()));
+    assert.equal(draft.signal.aborted, stopped);
+  });
+}
+
+test("the writer's own finish or deletion does not abort the signal", async (t) => {
+  const slow = Promise.withResolvers<void>();
+  const draft = await openDraft(t, async (call) => {
+    if (call !== 'GET /drafts') await slow.promise;
+    return answerOf('ended');
+  });
+  const finishing = draft.finish({ role: 'assistant', content: 'Hi' });
+  await passSeconds(t, 3);
+  slow.resolve();
+  await finishing;
+  await draft.delete();
+  await passSeconds(t, 3);
+  assert.equal(draft.signal.aborted, false);
+});
+
+for (const [answer, isRefused] of Object.entries({ ended: true, stopping: false })) {
+  test(`the AI SDK adapter saves ${isRefused ? 'no' : 'the'} answer if its draft is ${answer}`, async (t) => {
+    const writer = startWriter(await openDraft(t, () => answerOf(answer)));
+    writer.leave();
+    await passSeconds(t, 3);
+    assert.deepEqual(
+      [writer.signal.aborted, writer.writeRefused.signal.aborted],
+      [true, isRefused],
+    );
   });
 }

@@ -75,7 +75,8 @@ class Draft:
 
     @property
     def stopped(self) -> bool:
-        """True after somebody has called ``stop``: end the model call, then finish the draft with what there is."""
+        """True after somebody has called ``stop``: end the model call, then finish the draft with what there is.
+        Also true once the node has ended the draft, for example after its question was edited: ``finish`` raises."""
         return self._inner.stopped
 
     open = blocking(AsyncDraft.open)
@@ -142,7 +143,7 @@ class Context:
         on_stop: Callable[[], object] | None = None,
     ) -> Draft:
         """A draft: an answer that is stored while it is written. Without an id a new one; ``latest`` is the newest
-        open one, to read. ``on_stop`` is called once when somebody stops it, also while nothing is written."""
+        open one, to read. ``on_stop`` is called once when it is stopped or the node ends it, also while idle."""
         return Draft(self._inner.draft(draft_id, metadata=metadata, ttl_seconds=ttl_seconds, on_stop=on_stop))
 
     def stream(

@@ -324,7 +324,7 @@ class AsyncContext:
         on_stop: Callable[[], object] | None = None,
     ) -> AsyncDraft:
         """A draft: an answer that is stored while it is written. Without an id a new one; ``latest`` is the newest
-        open one, to read. ``on_stop`` is called once when somebody stops it, also while nothing is written."""
+        open one, to read. ``on_stop`` is called once when it is stopped or the node ends it, also while idle."""
         return AsyncDraft(
             self._transport,
             f"{self._path}/drafts",

@@ -13,7 +13,7 @@ from typing import Any, overload
 from urllib.parse import unquote
 
 from ._append import append
-from ._errors import ignore
+from ._errors import FastpacaError, ends_draft, ignore
 from ._keep_alive import KeepAlive
 from ._nodes import group_of
 from ._sender import BATCH_BYTES_MAX, CHUNKS_MAX, Batch, Caller, Outbox, sender_of
@@ -26,6 +26,9 @@ LATEST = "latest"
 
 
 class AsyncDraft:
+    _is_finishing = False
+    """The draft leaves the node's list before the answer to ``finish`` arrives."""
+
     def __init__(
         self,
         transport: Transport,
@@ -39,7 +42,8 @@ class AsyncDraft:
             raise TypeError(f"on_stop is {on_stop!r}. Pass a plain function, such as the cancel of a task.")
         self.id = draft_id
         self.stopped = False
-        """True after somebody has called ``stop``: end the model call, then finish the draft with what there is."""
+        """True after somebody has called ``stop``: end the model call, then finish the draft with what there is.
+        Also true once the node has ended the draft, for example after its question was edited: ``finish`` raises."""
         self._transport = transport
         self._drafts = drafts
         self._settings = settings
@@ -87,7 +91,12 @@ class AsyncDraft:
         for first in range(0, len(chunks), CHUNKS_MAX):
             written = self._outbox.written
             body = {"offset": (self._offset or 0) + written, "chunks": chunks[first : first + CHUNKS_MAX]}
-            answer = await self._transport.send("POST", self._path, body=body)
+            try:
+                answer = await self._transport.send("POST", self._path, body=body)
+            except FastpacaError as error:
+                if ends_draft(error):
+                    self._note_stop()
+                raise
             self._offset = answer["offset"] - written
             self._note_stored(answer)
             if answer["stop"]:
@@ -127,10 +136,14 @@ class AsyncDraft:
         if getattr(self._outbox.failure, "code", None) != "payload_too_large":
             self._raise_failure()
         await self._open(self._transport)
-        appended = await append(
-            self._transport, f"{self._path}/finish", message, idempotency_key, if_version=if_version, window=window
-        )
-        self._end()
+        self._is_finishing = True
+        try:
+            appended = await append(
+                self._transport, f"{self._path}/finish", message, idempotency_key, if_version=if_version, window=window
+            )
+            self._end()
+        finally:
+            self._is_finishing = False
         return appended
 
     async def stop(self) -> None:
@@ -174,6 +187,8 @@ class AsyncDraft:
     def _watch(self) -> None:
         if self._offset is None or self._is_ended or (self._keep_alive and self._keep_alive.is_running()):
             return
+        if self._keep_alive:
+            self._keep_alive.end()
         self._keep_alive = KeepAlive(self._transport, self._drafts, {"id": self.id, **self._settings})
         self._keep_alive.start(weakref.WeakMethod(self._note_stop))
 
@@ -227,6 +242,8 @@ class AsyncDraft:
             self._keep_alive.end()
 
     def _note_stop(self) -> None:
+        if self._is_finishing or self._is_ended:
+            return
         self.stopped = True
         try:
             # pop is atomic: the writer and the timer may both see the stop.

@@ -13,6 +13,7 @@ from typing import Any, Literal
 Outcome = Literal["not_applied", "unknown"]
 NOT_KNOWN = r"Unknown field|The query parameter .* is not known|\S+ is not a known field|There is no \w+ at this path"
 """Refusals of a field, a parameter or a call that the node does not know."""
+DRAFT_ENDINGS = ("draft_ended", "draft_not_found", "context_tombstoned", "context_purged", "context_not_found")
 OWN_CLOCK_WAIT_MAX = 5.0
 """Without a ``Date`` header, a wrong clock in the client must not stall a call or end it."""
 MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
@@ -71,6 +72,11 @@ def _restore(message: str, facts: dict[str, Any]) -> FastpacaError:
 def is_erased(error: FastpacaError) -> bool:
     """The write began before an erasure that covers it. Sent again, it would store what was erased."""
     return error.code == "conflict" and error.details.get("reason") == "erased"
+
+
+def ends_draft(error: Exception) -> bool:
+    """Whether the refusal of a call on an open draft shows that the node has ended it."""
+    return isinstance(error, FastpacaError) and (error.code in DRAFT_ENDINGS or is_erased(error))
 
 
 @contextmanager

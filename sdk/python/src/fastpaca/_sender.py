@@ -16,7 +16,7 @@ from contextvars import Context
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
-from ._errors import FastpacaError
+from ._errors import FastpacaError, ends_draft
 from ._net import run
 from ._pools import current_owner
 from ._transport import Encoded, Transport
@@ -234,6 +234,8 @@ class Sender:
             with self.lock:
                 outbox.needs_key = isinstance(error, FastpacaError) and error.status == 401 and not outbox.was_refused
                 outbox.was_refused = True
+                if ends_draft(error):
+                    self._start(_notify(batch.caller.draft), batch.caller.variables)
                 self._release(outbox, None if outbox.needs_key else error)
 
     async def _share(self, adds: dict[Outbox, bytes]) -> None:

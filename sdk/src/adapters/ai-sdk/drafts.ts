@@ -44,7 +44,7 @@ export type Writer = ReturnType<typeof startWriter>;
 
 /** Adds heartbeats until `end`, or until `leave` gives the draft up to recovery. Never throws. */
 export function startWriter(draft: Draft, caller?: AbortSignal) {
-  const writeRefused = new AbortController();
+  const writeRefused = draft.endedByNode;
   const signal = AbortSignal.any([draft.signal, writeRefused.signal, caller ?? []].flat());
   const check = ({ code = '' }) => void (FINAL_REFUSAL.test(code) && writeRefused.abort());
   const add = (chunk: UIMessageChunk) => draft.add(chunk).catch(check);
