@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { CliError, ExitCode } from './errors.ts';
 import { ENTRIES, SERVER_NODE, type Entries } from './installation.ts';
-import { canServe, rerunOnNode } from './server-node.ts';
+import { chooseNode, rerunOnNode } from './server-node.ts';
 
 /** Options of all commands that describe a client, and those of a node in their place. */
 const CLIENT_OPTIONS = {
@@ -11,6 +11,9 @@ const CLIENT_OPTIONS = {
   cert: '--tls-cert',
   key: '--tls-key',
 };
+
+/** With one of these, the server's code exits without taking requests. */
+const OFFLINE_OPTIONS = ['--help', '-h', '--help-start', '--check', '--restore'];
 
 export async function runServer(entry: 'node' | 'cluster', args: readonly string[]): Promise<void> {
   await loadEntry(entry, ['--dotenv', ...args]);
@@ -32,8 +35,10 @@ export async function loadEntry<Module>(
       `this installation cannot ${verb} a ${entry}: use the package 'fastpaca', the binary or a checkout`,
     );
   }
-  if (SERVER_NODE !== null && !canServe(process.versions)) {
-    await rerunOnNode(SERVER_NODE);
+  const willListen = entry !== 'backup' && !args.some((arg) => OFFLINE_OPTIONS.includes(arg));
+  const newer = SERVER_NODE === null ? null : chooseNode(SERVER_NODE, { willListen });
+  if (newer !== null) {
+    await rerunOnNode(newer);
     return null;
   }
   process.argv = [...process.argv.slice(0, 2), ...args];
