@@ -13,7 +13,7 @@ import { described, Fields, idOf, isJson, isText, objectIn, unpacked } from './f
 import type { Json } from './fields.ts';
 import { Refusal, type Entry, type Reading } from './format.ts';
 import { noteDropped } from './omissions.ts';
-import { isBareCall, partsOfChat, readParts, toolPart } from './parts.ts';
+import { callPart, isBareCall, partsOfChat, readParts, toolPart } from './parts.ts';
 
 const REFERENCES = ['toolcallid', 'tooluseid', 'sourcecallid', 'callid'];
 const NAMES = ['name', 'functionname', 'toolname', 'tool', 'function'];
@@ -45,7 +45,11 @@ export function readCall(call: Json, reading: Reading): Json[] {
   const output = fields.take(fields.find(OUTPUTS, (value) => value !== undefined));
   const isKnown = isJson(call['function']) || isText(call['type']);
   const name = fields.take(fields.find(NAMES, isText));
-  if (name === undefined || (isKnown && output === undefined)) return [call];
+  if (name === undefined) {
+    const isReadable = isKnown || partType(call) !== undefined || isText(call['id']);
+    return [isReadable ? call : { ...call, ...callPart({}) }];
+  }
+  if (isKnown && output === undefined) return [call];
   const id = idOf(fields.take(fields.find([...REFERENCES, 'id'])));
   const args = fields.take(fields.find(INPUTS, (value) => value !== undefined)) ?? {};
   fields.take('type');

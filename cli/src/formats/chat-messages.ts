@@ -327,7 +327,7 @@ function withOtherParts(said: readonly Json[], fields: Fields, others: Others): 
     toolInvocation,
   }));
   const listed = withoutCopies(
-    calls.filter(isJson).flatMap((call) => readCall(call, reading)),
+    calls.filter((call) => call !== null).flatMap((call) => readCall(objectIn(call), reading)),
     older === undefined ? [] : [callPart(unpacked(older))],
   );
   const [parts, toolCalls] = withoutCopies(

@@ -35,7 +35,7 @@ export type {
   ReadOptions,
 } from './format.ts';
 export { isMessage, readMessages } from './messages.ts';
-export { isToolPart, pairable, partsOfChat, readParts } from './parts.ts';
+export { isToolPart, pairable, partsOfChat, readParts, withoutUnreadableCalls } from './parts.ts';
 export { UNBILLED, unbilledFields } from './usage.ts';
 
 /** Readers for one file. The first that recognises a record reads it, so the general ones are last. */

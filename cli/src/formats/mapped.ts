@@ -365,8 +365,12 @@ function itemsIn(cell: unknown): readonly unknown[] {
     : [];
 }
 
+/** Empty objects stand for steps without a call. */
 function isCallList(cell: unknown): boolean {
-  return itemsIn(cell).every(isCall);
+  const items = itemsIn(cell);
+  return (
+    items.some(isCall) || items.every((item) => isJson(item) && Object.keys(item).length === 0)
+  );
 }
 
 function parentOf(node: Json): string | null {

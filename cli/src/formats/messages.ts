@@ -32,7 +32,14 @@ import {
 } from './fields.ts';
 import { at, Refusal, type Entry, type ForeignMessage, type Reading } from './format.ts';
 import { noteMetadata } from './omissions.ts';
-import { OLDER_CALL, pairable, readParts, standardBase64, toolPart } from './parts.ts';
+import {
+  OLDER_CALL,
+  pairable,
+  readParts,
+  SKIPPED_CALLS,
+  standardBase64,
+  toolPart,
+} from './parts.ts';
 import { readTime } from './times.ts';
 import { usageIn } from './usage.ts';
 
@@ -173,10 +180,13 @@ function readLangChain(record: Json, reading: Reading): Entry[] {
   const { content, tool_calls: calls } = data;
   const extra = objectIn(data['additional_kwargs']);
   const isOlder = !isFilled(calls) && !isFilled(data['invalid_tool_calls']);
+  const listed = isOlder ? olderCalls(extra) : listIn(calls).map(objectIn);
+  const readable = listed.filter(({ id, name }) => isText(name) || idOf(id) !== undefined);
+  if (readable.length < listed.length) reading.note(SKIPPED_CALLS);
   const fields = {
     ...filtered(data, (value, key) => key !== 'tool_call_id' || value !== null),
     content: typeof content === 'string' ? content : typedParts(content),
-    tool_calls: isOlder ? olderCalls(extra) : listIn(calls).map(objectIn),
+    tool_calls: readable,
   };
   const stored = fromStored({ type, data: fields }) as ForeignMessage;
   // A message with a role of its own has no type that windows know.
@@ -198,7 +208,7 @@ function olderCalls({ tool_calls: calls, [OLDER_CALL]: call }: Json): Json[] {
     .map(objectIn)
     .map(({ id, function: inner }) => {
       const { name, arguments: args } = objectIn(inner);
-      return { id: id ?? `call_${stringFrom(name)}`, name, args: unpacked(args) };
+      return { id: id ?? (isText(name) ? `call_${name}` : undefined), name, args: unpacked(args) };
     });
 }
 

@@ -8,7 +8,7 @@ import { isSnakeCase, respelled } from '../../../src/messages/gemini-spelling.ts
 import { GEMINI_MEMBERS } from '../../../src/messages/native-parts.ts';
 import { CHAT_FIELDS, partType } from '../../../src/messages/part-types.ts';
 import { speakerNamed } from '../../../src/messages/roles.ts';
-import { classifyPart, NO_ID, PartRole } from '../../../src/messages/tool-parts.ts';
+import { classifyPart, NO_ID, PartRole, toolNameOf } from '../../../src/messages/tool-parts.ts';
 import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-sdk-4.ts';
 import {
   described,
@@ -28,6 +28,9 @@ import { Refusal, type ForeignMessage } from './format.ts';
 
 /** The field of a call in older messages of OpenAI, and the role of a call in ShareGPT. */
 export const OLDER_CALL = 'function_call';
+export const SKIPPED_CALLS = 'unreadable tool calls are skipped';
+/** Calls of other types, such as built-in tools, need no name. */
+const NAMED_CALL = /^(function|tool_use|dynamic-tool)$/;
 /** Members of Gemini's and Bedrock's parts that hold a file. */
 const FILE_MEMBERS = ['inlinedata', 'filedata', 'image', 'document', 'video', 'audio'];
 
@@ -45,10 +48,28 @@ export function filePart(url: unknown, mediaType: unknown, filename?: unknown): 
   return { type: 'file', mediaType: mediaType ?? /^data:([^;,]+)/.exec(url)?.[1], url, filename };
 }
 
-/** A call without an id. */
+/** A call without an id. `withoutUnreadableCalls` removes it if it has no name either. */
 export function callPart(call: unknown): Json {
-  if (isJson(call) && isText(call['name'])) return { type: 'function', function: call };
-  throw new Refusal(`a function call is ${described(call)}. Give it "name" and "arguments".`);
+  return { type: 'function', function: objectIn(call) };
+}
+
+/** Removes calls with neither a name nor an id. The message must be `pairable`. */
+export function withoutUnreadableCalls(
+  message: ForeignMessage,
+  note: (text: string) => void,
+): ForeignMessage {
+  const parts = message.parts.filter((part) => !isUnreadableCall(part));
+  if (parts.length === message.parts.length) return message;
+  note(SKIPPED_CALLS);
+  return { ...message, parts };
+}
+
+function isUnreadableCall(part: Json): boolean {
+  const type = stringFrom(part['type']);
+  if (!NAMED_CALL.test(type) || toolNameOf(type, part) !== '') return false;
+  if (type === 'function') return isJson(part['function']) && !isText(part['id']);
+  const { role, callId } = classifyPart(part);
+  return role === PartRole.call && callId === NO_ID;
 }
 
 /** A call together with its result, as the AI SDK has it. */

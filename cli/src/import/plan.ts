@@ -13,6 +13,7 @@ import { Spool } from '../files/spool.ts';
 import {
   at,
   pairable,
+  withoutUnreadableCalls,
   parseExactly,
   quoted,
   Refusal,
@@ -274,7 +275,10 @@ export class Plan {
 
   #slotOf({ message: read, ...placement }: Entry, place: string): Slot {
     if (read === null) return placement;
-    const message = placement.isOwn === true ? read : pairable(read);
+    const message =
+      placement.isOwn === true
+        ? read
+        : withoutUnreadableCalls(pairable(read), (text) => this.note(place, text));
     checkMessage(message);
     const depth = depthOf(message);
     const { id, role } = message;

@@ -265,3 +265,52 @@ test('a call of Claude Code whose last entry has no reason to stop is unfinished
     [undefined, true],
   );
 });
+
+test('an unreadable tool call is skipped with a note, in each layout', async () => {
+  const text = { type: 'text', text: 'a' };
+  const steps = [
+    ...[{}, 'find', { args: {} }, { function: {} }].map((each) => ({
+      ...answer,
+      tool_calls: [each],
+    })),
+    { ...answer, toolCalls: [{}] },
+    { ...answer, function_call: {} },
+    { ...answer, function_call: 'find(' },
+    { type: 'ai', data: { content: 'a', tool_calls: [{}] } },
+    { type: 'ai', data: { content: 'a', additional_kwargs: { tool_calls: [{}] } } },
+    ...[
+      { type: 'tool_use' },
+      { type: 'tool_call', value: 'find(' },
+      { type: 'tool_call', arguments: {} },
+      { type: 'tool_call', tool_call: {} },
+    ].map((part) => ({ role: 'assistant', content: [text, part] })),
+  ];
+  for (const step of steps) {
+    const { chats, notes } = await read([question, step]);
+    assert.deepEqual(
+      [chats, notes],
+      [['q a'], 'unreadable tool calls are skipped'],
+      JSON.stringify(step),
+    );
+  }
+});
+
+test('the calls beside an unreadable one are kept', async () => {
+  const map = parseMap('role=who,text=said');
+  const files = [
+    await read([question, { ...answer, tool_calls: [{}, call] }]),
+    await read([question, { from: 'function_call', value: JSON.stringify([{}, find]) }]),
+    await read([{ who: 'bot', said: 'a', tool_calls: [call, {}] }], { map }),
+    await read([{ who: 'bot', said: 'a', did: [{}] }], { map: { ...map, calls: 'did' } }),
+  ];
+  assert.deepEqual(
+    files.flatMap(({ chats }) => chats),
+    ['q a+c', 'q call', 'a+c', 'a'],
+  );
+  for (const { notes } of files) assert.match(notes, /unreadable tool calls are skipped/);
+});
+
+test('a call without a name is kept if a result can name its id', async () => {
+  const { chats } = await read([question, { ...answer, tool_calls: [{ id: 'c' }] }, result]);
+  assert.deepEqual(chats, ['q a+c c']);
+});
