@@ -6,7 +6,7 @@
  */
 export { breakpointsFor, promptCacheKey, turnEndBreakpoints } from './cache-breakpoints.ts';
 export type { CacheTtl, BreakpointRequest, Breakpoints, PlainWindow } from './cache-breakpoints.ts';
-export { isEmptyText, isItem, isShownAsJson, itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
+export { asListed, isEmptyText, isItem, isShownAsJson, itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
 export type { ItemMessage } from './items.ts';
 export { OPENING } from './conversation.ts';
 export { forkTagger } from './fork-tags.ts';

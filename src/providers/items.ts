@@ -119,6 +119,35 @@ export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemM
   return items;
 }
 
+/** Fields that ResponseItem of the package openai requires, and ResponseInputItem does not. */
+const LISTED_DEFAULTS: ReadonlyMap<unknown, JsonObject> = new Map<unknown, JsonObject>([
+  ['function_call', { status: 'completed' }],
+  ['function_call_output', { status: 'completed' }],
+  ['custom_tool_call', { status: 'completed' }],
+  ['custom_tool_call_output', { status: 'completed' }],
+  ['computer_call_output', { status: 'completed' }],
+  ['tool_search_call', { status: 'completed', call_id: null, execution: 'server' }],
+  ['tool_search_output', { status: 'completed', call_id: null, execution: 'server' }],
+  ['shell_call', { status: 'completed', environment: null }],
+  ['shell_call_output', { status: 'completed', max_output_length: null }],
+  ['video_metadata_call_output', { execution: 'client' }],
+  ['output_text', { annotations: [] }],
+  ['input_image', { detail: 'auto' }],
+]);
+/** By the type of an item, the field that may list parts. */
+const PART_LISTS: ReadonlyMap<unknown, string> = new Map([['message', 'content'], ['function_call_output', 'output'], ['custom_tool_call_output', 'output']]);
+
+/** An item or one of its parts, with the fields that strict clients require in a listing. Models get the stored item instead. */
+export function asListed(item: JsonObject): JsonObject {
+  const listed: Record<string, unknown> = { ...item };
+  for (const [field, value] of Object.entries(LISTED_DEFAULTS.get(item['type']) ?? {})) listed[field] ??= value;
+  const field = PART_LISTS.get(item['type']);
+  if (field === undefined) return listed;
+  const parts = item[field];
+  if (Array.isArray(parts)) listed[field] = parts.map((part: unknown) => (isObject(part) ? asListed(part) : part));
+  return listed;
+}
+
 export function isItem(value: JsonObject): boolean {
   const kind = stringOf(value, 'type');
   // The Agents SDK for JavaScript has calls of the same name in a layout of its own.

@@ -10,7 +10,7 @@ import { type JsonObject } from '../../base/json.ts';
 import { ID_BYTES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { EVERY_APP, parseFields, parsePut, type MessageName } from '../../ingest/index.ts';
-import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
+import { asListed, itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
 import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import { RIGHTS } from '../../base/rights.ts';
@@ -289,7 +289,7 @@ function itemsOf(message: StoredMessage): Item[] {
   return itemsOfMessage(message).map((item, i) => {
     const prefix = itemPrefix(item);
     const isOwn = i === 0 && sharesId(message, item) && !POSITION.test(message.id ?? '');
-    return { ...item, id: isOwn ? String(message.id) : `${prefix}seq${message.seq}${i === 0 ? '' : `_${i}`}` };
+    return { ...asListed(item), id: isOwn ? String(message.id) : `${prefix}seq${message.seq}${i === 0 ? '' : `_${i}`}` };
   });
 }
 

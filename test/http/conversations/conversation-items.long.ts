@@ -40,6 +40,13 @@ const TYPES = [
   'program',
   'program_output',
 ];
+/** Listings would add these fields to some types. */
+const REQUIRED = {
+  status: 'incomplete',
+  execution: 'client',
+  environment: null,
+  max_output_length: 1,
+};
 const FUTURE_TYPES = ['hologram', 'hologram_call', 'constructor'];
 
 const cluster = await startCluster(1);
@@ -72,10 +79,19 @@ describe('items of the Conversations API', () => {
       type,
       id: `own-${i}`,
       call_id: `call_${i}`,
+      ...REQUIRED,
     }));
     const id = await create([]);
     assert.deepEqual((await api.items.create(id, { items: items as never })).data, items);
     await assertKept(id, items);
+  });
+
+  test('an output without a status is created, listed and read with one', async () => {
+    const output = { type: 'function_call_output', id: 'o', call_id: 'c', output: 'ok' } as const;
+    const listed = [{ ...output, status: 'completed' }];
+    const id = await create([]);
+    assert.deepEqual((await api.items.create(id, { items: [output] })).data, listed);
+    await assertKept(id, listed);
   });
 
   test('every type gets an id if it has none', async () => {
