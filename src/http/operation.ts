@@ -40,7 +40,7 @@ interface OperationOptions<P, Q, R> {
   readonly description?: string;
   /** Path parameters. Handlers get `id` as a stored id (callers.ts). */
   readonly params?: P;
-  /** Query parameters; others are refused. A name that ends in `.KEY` stands for all with any key in its place. Lists may be repeated. */
+  /** Query parameters; others are refused. `metadata.KEY` stands for both spellings of the filters by metadata. Lists may be repeated. */
   readonly query?: Q;
   /** Any query is accepted, because it is for the upstream. */
   readonly isQueryOpen?: true;
@@ -93,12 +93,12 @@ function successResponses({ success, mediaTypes = ['application/json'], lines, r
 }
 
 /**
- * Types `request.params` and `request.query` by the route's schema. An absent query parameter is its default, or null. Parameters
- * with a key are a map from keys to values.
+ * Types `request.params` and `request.query` by the route's schema. An absent query parameter is its default, or null. The filters
+ * by metadata are a map from keys to values.
  */
 export interface SchemaTypes extends FastifyTypeProvider {
   readonly validator: this['schema'] extends { properties: infer P; required: readonly (infer R)[] }
-    ? { readonly [K in keyof P]: K extends `${string}.KEY` ? ReadonlyMap<string, ValueOf<P[K]>> : K extends R ? ValueOf<P[K]> : P[K] extends { default: unknown } ? ValueOf<P[K]> : ValueOf<P[K]> | null }
+    ? { readonly [K in keyof P]: K extends typeof METADATA_FILTERS ? ReadonlyMap<string, ValueOf<P[K]>> : K extends R ? ValueOf<P[K]> : P[K] extends { default: unknown } ? ValueOf<P[K]> : ValueOf<P[K]> | null }
     : unknown;
 }
 
@@ -112,23 +112,21 @@ export const compileValidator: FastifySchemaCompiler<Schema> = ({ schema, httpPa
 
 function queryReader({ properties = {}, required = [] }: Schema): (query: JsonObject) => { value: unknown } | { error: Error } {
   const names = Object.keys(properties);
-  const keyed = names.filter((name) => name.endsWith('.KEY'));
+  const takesFilters = names.includes(METADATA_FILTERS);
   const defaults: Readonly<Record<string, unknown>> = Object.fromEntries(Object.entries(properties).map(([name, schema]) => [name, schema.default ?? null]));
-  const hasPlainDefaults = keyed.length === 0 && required.length === 0;
+  const hasPlainDefaults = !takesFilters && required.length === 0;
   return (query) => caught(() => {
     if (hasPlainDefaults && Object.keys(query).length === 0) return { ...defaults };
-    const maps = new Map(keyed.map((name) => [name, new Map<string, unknown>()]));
-    const values: Record<string, unknown> = { ...defaults, ...Object.fromEntries(maps) };
+    const filters = new Map<string, string>();
+    const values: Record<string, unknown> = { ...defaults, ...(takesFilters && { [METADATA_FILTERS]: filters }) };
     for (const [name, text] of Object.entries(query)) {
-      const family = keyed.find((one) => name.startsWith(one.slice(0, -KEY.length)));
-      const known = family ?? name;
-      const schema = Object.hasOwn(properties, known) ? properties[known] : undefined;
+      if (takesFilters && (name === 'metadata' || name.startsWith(FILTER_PREFIX))) {
+        for (const [key, value] of filtersIn(name, text)) addFilter(filters, key, value);
+        continue;
+      }
+      const schema = Object.hasOwn(properties, name) ? properties[name] : undefined;
       if (schema === undefined) throw unknownParameter(name, names);
-      if (typeof text !== 'string' && schema.type !== 'array') throw invalid(name, `The query parameter ${shorten(name)} is given twice.`);
-      const value = schema.type === 'array' ? [text].flat() : parseText(schema, String(text));
-      if (!matches(schema, value)) throw invalid(name, `The query parameter ${shorten(name)} must be ${expected(schema)}${schema.type === 'integer' ? ', in digits' : ''}.`);
-      if (family === undefined) values[name] = value;
-      else maps.get(family)?.set(name.slice(family.length - KEY.length), value);
+      values[name] = parameterValue(name, text, schema);
     }
     const missing = required.find((name) => values[name] === null);
     if (missing !== undefined) throw invalid(missing, `The query parameter ${missing} is missing. ${properties[missing]?.description ?? ''}`);
@@ -136,7 +134,44 @@ function queryReader({ properties = {}, required = [] }: Schema): (query: JsonOb
   });
 }
 
-const KEY = 'KEY';
+/** Throws ApiError invalid_request. */
+function parameterValue(name: string, text: unknown, schema: Schema): unknown {
+  if (typeof text !== 'string' && schema.type !== 'array') throw invalid(name, `The query parameter ${shorten(name)} is given twice.`);
+  const value = schema.type === 'array' ? [text].flat() : parseText(schema, String(text));
+  if (!matches(schema, value)) throw invalid(name, `The query parameter ${shorten(name)} must be ${expected(schema)}${schema.type === 'integer' ? ', in digits' : ''}.`);
+  return value;
+}
+
+/** Name of the filters by metadata in a route's schema and in `request.query`. */
+export const METADATA_FILTERS = 'metadata.KEY';
+const FILTER_PREFIX = 'metadata.';
+/** A map or list as Java, Go or Python prints it. As a filter it would match nothing, so an erasure would answer 204. */
+const PRINTED = /^(?:map)?[[{].*[\]}]$/s;
+
+/** Keys and values of one parameter: `metadata.KEY=VALUE`, or the repeatable `metadata=KEY=VALUE`. Throws ApiError invalid_request. */
+function filtersIn(name: string, text: unknown): [key: string, value: string][] {
+  if (name !== 'metadata') return [[name.slice(FILTER_PREFIX.length), String(parameterValue(name, text, { type: 'string' }))]];
+  return [text].flat().map((each) => {
+    const pair = String(parameterValue(name, each, { type: 'string' }));
+    if (PRINTED.test(pair)) throw printedMap(name, pair);
+    const at = pair.indexOf('=');
+    if (at < 1) throw invalid(name, `The query parameter metadata is ${JSON.stringify(shorten(pair))}. It must be KEY=VALUE, as in metadata=user_id=u-17.`);
+    return [pair.slice(0, at), pair.slice(at + 1)];
+  });
+}
+
+/** Throws ApiError invalid_request. */
+function addFilter(filters: Map<string, string>, key: string, value: string): void {
+  const name = `${FILTER_PREFIX}${key}`;
+  // Clients that were generated from the document of 0.4.0 send a whole map under the name `metadata.KEY`.
+  if ((key === 'KEY' && PRINTED.test(value)) || key.startsWith('KEY[')) throw printedMap(name, `${name}=${value}`);
+  if ((filters.get(key) ?? value) !== value) throw invalid(name, `The filter ${shorten(name)} has two values, so it would match nothing. Make one call for each value.`);
+  filters.set(key, value);
+}
+
+function printedMap(name: string, text: string): Error {
+  return invalid(name, `The filter ${JSON.stringify(shorten(text))} looks like a printed map or list. Send one parameter for each field, as in metadata=team=red&metadata=year=2026.`);
+}
 
 /** `text` itself if it is no value of the type. */
 export function parseText({ type }: Schema, text: string): unknown {

@@ -89,6 +89,8 @@ test('a line names the caller, the call and its outcome', async (t) => {
   expect({ details: { at_version: '3', export: true }, status: 200 });
   await ask(OPERATOR, `GET /search?q=private&prefix=c&metadata.user=${'u'.repeat(257)}`);
   assert.deepEqual(trail.take()[0].details, { prefix: 'c', 'metadata.user': 'u'.repeat(256) });
+  await ask(OPERATOR, 'DELETE /contexts?purge=true&metadata=team=red');
+  assert.equal(trail.take()[0].details['metadata.team'], 'red');
   store.replayed = true;
   await ask(APP, 'POST /contexts/c/messages', {}, { messages: [said('a'), said('b')] });
   const [{ operator, details: repeated }] = trail.take();
