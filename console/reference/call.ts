@@ -32,7 +32,7 @@ export function CallView({ api, call }: { readonly api: OpenApi; readonly call: 
       <textarea aria-label="Body" spellcheck=${false} rows=${Math.min(16, (body ?? '').split('\n').length)} value=${body} onInput=${(event: InputEvent) => setBody(valueOf(event))}></textarea>
       <${SchemaView} api=${api} schema=${schema} />`}
     <h2>Try it</h2>
-    <${TryIt} method=${method} url=${url} body=${body} />
+    <${TryIt} method=${method} url=${url} body=${body} isStream=${responses['200']?.content?.['text/event-stream'] !== undefined} />
     <h2>Answers</h2>
     ${answers.filter(([status]) => Number(status) < 400).map(([status, { description: meaning, content = {} }]) => html`<section key=${status}>
       <h3>${status} <span class="quiet">${meaning}</span></h3>
@@ -53,42 +53,39 @@ interface ParameterViewProps {
 function ParameterView({ api, parameter: { in: place, name, description = '', required, schema }, value, onInput }: ParameterViewProps): Html {
   const options = (schema.enum ?? (schema.type === 'boolean' ? [true, false] : undefined))?.filter((one) => one !== schema.default);
   const input = (event: Event): void => onInput(valueOf(event));
-  const hint = isWithKey(name) ? 'user_id=u-17' : schema.default === undefined ? '' : String(schema.default);
+  const hint = name === 'metadata' ? 'user_id=u-17' : schema.default === undefined ? '' : String(schema.default);
   return html`<li class="parameter">
-    <div><code>${name}</code> <span class="quiet">${isWithKey(name) ? 'string' : describe(api, schema)}${place === 'header' ? ', header' : ''}${required === true ? '' : ', optional'}</span><${Prose} text=${description} /></div>
+    <div><code>${name}</code> <span class="quiet">${describe(api, schema)}${place === 'header' ? ', header' : ''}${required === true ? '' : ', optional'}</span><${Prose} text=${description} /></div>
     ${place === 'header' ? null : options === undefined
       ? html`<input aria-label=${name} autocomplete="off" placeholder=${hint} value=${value} onInput=${input} />`
       : html`<select aria-label=${name} value=${value} onChange=${input}><option value="">${hint}</option>${options.map((one) => html`<option key=${one}>${String(one)}</option>`)}</select>`}
   </li>`;
 }
 
-/** `metadata.KEY` stands for all keys: the value is then KEY=VALUE. */
-const isWithKey = (name: string): boolean => name.endsWith('.KEY');
-
 /** Names stand for path parameters without a value. */
 function urlOf({ path, parameters = [] }: ApiCall, values: Values): string {
   const filled = path.replaceAll(/\{(\w+)\}/g, (whole, name: string) => (values[name] ? encodeURIComponent(values[name]) : whole));
   const query = parameters.flatMap(({ in: place, name }) => {
     const value = values[name] ?? '';
-    if (place !== 'query' || value === '') return [];
-    const [key = '', ...rest] = value.split('=');
-    return isWithKey(name) ? [[name.replace('KEY', key), rest.join('=')]] : [[name, value]];
+    return place !== 'query' || value === '' ? [] : [[name, value]];
   });
   return `${new URL('..', document.baseURI).href}${filled.slice(1)}${query.length === 0 ? '' : `?${new URLSearchParams(query)}`}`;
 }
 
-function TryIt({ method, url, body }: { readonly method: string; readonly url: string; readonly body: string | undefined }): Html {
+function TryIt({ method, url, body, isStream }: { readonly method: string; readonly url: string; readonly body: string | undefined; readonly isStream: boolean }): Html {
   const [answer, setAnswer] = useState<Html | null>(null);
   const { run, error } = useAction();
-  const curl = curlOf(url, { method, body });
+  const curl = `${curlOf(url, { method, body })}${isStream ? " \\\n  -N -H 'Accept: text/event-stream'" : ''}`;
+  // The answer is shown once it has ended, which a stream does not.
+  const canSend = method === 'GET' && !isStream;
   const missing = /\{(\w+)\}/.exec(url)?.[1];
   const send = (): Promise<void> => run(() => answerTo(url).then(setAnswer));
   return html`
     <pre tabindex="0">${curl}</pre>
     <p class="actions">
       <${Copy} text=${() => curl}>Copy curl</${Copy}>
-      ${method === 'GET' ? html`<button class="primary" disabled=${missing !== undefined} onClick=${send}>Send</button>` : null}
-      ${method === 'GET' && missing !== undefined ? html`<span class="quiet">Enter <code>${missing}</code> to send it from here.</span>` : null}
+      ${canSend ? html`<button class="primary" disabled=${missing !== undefined} onClick=${send}>Send</button>` : null}
+      ${canSend && missing !== undefined ? html`<span class="quiet">Enter <code>${missing}</code> to send it from here.</span>` : null}
     </p>
     ${problem(error) ?? answer}`;
 }

@@ -14,6 +14,8 @@ export interface Schema {
   readonly allOf?: readonly Schema[];
   readonly oneOf?: readonly Schema[];
   readonly anyOf?: readonly Schema[];
+  readonly if?: Schema;
+  readonly else?: { readonly not?: Schema };
   readonly enum?: readonly unknown[];
   readonly const?: unknown;
   readonly default?: unknown;
@@ -62,7 +64,7 @@ const GROUPS: readonly (readonly [string, RegExp])[] = [
   ['Windows', /\{id\}\/(context|compact|compactions|summary)\b/],
   ['Access', /^\/v1\/(access|tokens|tenants)/],
   ['Drafts', /\/drafts/],
-  ['Messages', /^\/v1\/contexts\/\{id\}\/(messages|tail|rewind|attachments|find)|search|recall|mcp/],
+  ['Messages', /^\/v1\/contexts\/\{id\}\/(messages|tail|stream|rewind|attachments|find)|search|recall|mcp/],
   ['Gateway', /\/(chat|responses|models|embeddings)\b/],
   ['Contexts', /^\/v1\/contexts/],
   ['OpenAI conversations', /^\/v1\/conversations/],
@@ -77,9 +79,11 @@ export function groupsOf({ paths }: OpenApi): (readonly [name: string, calls: re
 }
 
 export function resolve(api: OpenApi, schema: Schema): Schema {
+  // The document widens some schemas for generators, and keeps the exact one as a condition that must hold.
+  if (schema.if !== undefined && schema.else?.not !== undefined) return { ...schema.if, ...(schema.description === undefined ? {} : { description: schema.description }) };
   if (schema.allOf !== undefined) return schema.allOf.map((one) => resolve(api, one)).reduce((all, one) => ({ ...all, properties: { ...all.properties, ...one.properties } }));
   const name = schema.$ref?.split('/').at(-1);
-  return name === undefined ? schema : { title: name, ...api.components.schemas[name], ...(schema.description === undefined ? {} : { description: schema.description }) };
+  return name === undefined ? schema : { title: name, ...resolve(api, api.components.schemas[name] ?? {}), ...(schema.description === undefined ? {} : { description: schema.description }) };
 }
 
 /** A body with the fields that are required. */

@@ -38,8 +38,11 @@ export const ERROR_STATUS = {
 
 export type ErrorCode = keyof typeof ERROR_STATUS;
 
+/** Values of the field `reason`. The OpenAPI document lists them, and a generated client throws on others. */
+export const ERROR_REASONS = ['finished', 'deleted', 'stopped', 'expired', 'erased'] as const;
+
 /** Further fields of the answer: path, expected, found, outcome … */
-export type ErrorFields = Readonly<Record<string, string | number | boolean | readonly string[]>>;
+export type ErrorFields = Readonly<Record<string, string | number | boolean | readonly string[]>> & { readonly reason?: (typeof ERROR_REASONS)[number] };
 
 /** Retry-After of a 503 that lasts until an operator acts. The clients of all releases give up at once above 60. */
 export const PERMANENT_SECONDS = 120;

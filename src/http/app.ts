@@ -36,6 +36,7 @@ import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
 import { mountMcpRoutes } from './routes/mcp/mcp-routes.ts';
 import { mountMessageRoutes } from './routes/message-routes.ts';
 import { mountOpenApi } from './openapi.ts';
+import { mountStreamRoutes } from './routes/stream-routes.ts';
 import { compileValidator, Sender, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
 import { mountClusterRoutes, mountNodeRoutes } from './routes/operator-routes.ts';
 import { mountRecallRoutes } from './routes/recall-routes.ts';
@@ -124,7 +125,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();
-    for (const mount of [mountContextRoutes, mountChangeRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountArchiveRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
+    for (const mount of [mountContextRoutes, mountChangeRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountStreamRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountArchiveRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
     streams?.mount(v1, record);
   }, { prefix: '/v1' });
 }

@@ -5,8 +5,11 @@
 import swagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
 import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';
+import { isObject } from '../base/json.ts';
 import { TENANT_PATTERN } from '../base/tenant-names.ts';
 import { errorFormOf, JSON_TYPE } from './error-answers.ts';
+import { forGenerators, type DocumentSchema, type Schemas } from './generator-schemas.ts';
+import { METADATA_FILTERS } from './operation.ts';
 import { toJson } from '../queries/index.ts';
 import { COMPONENTS, count, text } from './routes/schemas.ts';
 
@@ -127,27 +130,19 @@ const TENANT: Parameter = {
   schema: { type: 'string', pattern: `^${TENANT_PATTERN}$` },
 };
 
-/** Not among the options of @fastify/swagger, whose types lack mutualTLS. */
+/** Without a scheme for client certificates: ogen refuses a document that has mutualTLS. */
 const SECURITY_SCHEMES = {
   apiKey: {
     type: 'http',
     scheme: 'bearer',
     description:
-      'A key, a JWT of your issuer, or a token of POST /v1/tokens, unless the API is open.',
-  },
-  clientCertificate: {
-    type: 'mutualTLS',
-    description:
-      'A certificate of FASTPACA_TLS_CA for all calls but /health, if FASTPACA_TLS_CLIENT_AUTH is require.',
+      'A key, a JWT of your issuer, or a token of POST /v1/tokens, unless the API is open. If FASTPACA_TLS_CLIENT_AUTH is require, all calls but /health also need a certificate of FASTPACA_TLS_CA.',
   },
 };
-/** The configuration of a node decides which of them it requires. */
-const SECURITY = [
-  { apiKey: [] },
-  { clientCertificate: [] },
-  { apiKey: [], clientCertificate: [] },
-  {},
-];
+/** The configuration of a node decides whether it requires a key. */
+const SECURITY = [{ apiKey: [] }, {}];
+/** The named schemas that bodies refer to. */
+const SENT_COMPONENTS = ['Settings', 'Policy', 'NewMessage'];
 
 const OPTIONS: FastifyDynamicSwaggerOptions = {
   openapi: {
@@ -186,17 +181,36 @@ export async function mountOpenApi(app: FastifyInstance): Promise<void> {
 function documentOf(app: FastifyInstance): object {
   const { paths, components, ...rest } = app.swagger() as unknown as {
     paths: Record<string, Record<string, Operation>>;
-    components: object;
+    components: { schemas: Schemas };
   };
   const headers = mapValues(HEADERS, ({ isOn: _isOn, ...header }) => header);
+  const schemas = mapValues(components.schemas, (schema, name) =>
+    forGenerators(schema, {
+      components: components.schemas,
+      isSent: SENT_COMPONENTS.includes(name),
+    }),
+  );
+  const completed = mapValues(paths, (operations, path) =>
+    mapValues(operations, (operation, method) => complete({ ...operation, method, path })),
+  );
+  const rewritten = (part: object) => withSchemasRewritten(part, components.schemas, false);
   return {
     ...rest,
-    paths: mapValues(paths, (operations, path) =>
-      mapValues(operations, (operation, method) => complete({ ...operation, method, path })),
-    ),
-    components: { ...components, headers, securitySchemes: SECURITY_SCHEMES },
+    paths: rewritten(completed),
+    components: { schemas, headers: rewritten(headers), securitySchemes: SECURITY_SCHEMES },
     security: SECURITY,
   };
+}
+
+/** Applies `forGenerators` to each `schema` in a part of the document. */
+function withSchemasRewritten(part: unknown, components: Schemas, isSent: boolean): unknown {
+  if (Array.isArray(part)) return part.map((one) => withSchemasRewritten(one, components, isSent));
+  if (!isObject(part)) return part;
+  return mapValues(part, (value, key) =>
+    key === 'schema'
+      ? forGenerators(value as DocumentSchema, { components, isSent })
+      : withSchemasRewritten(value, components, isSent || key === 'requestBody'),
+  );
 }
 
 function complete(call: Call): object {
@@ -209,7 +223,7 @@ function complete(call: Call): object {
   const isInTenant = isApi(call) && !path.startsWith('/v1/cluster');
   return {
     ...operation,
-    parameters: [...parameters.map(withAnyKey), ...(isInTenant ? [TENANT] : [])],
+    parameters: [...parameters.flatMap(shownParameters), ...(isInTenant ? [TENANT] : [])],
     ...(isOptional ? { requestBody: { ...requestBody, required: false } } : {}),
     responses: mapValues(answers, (answer, status) => ({
       ...answer,
@@ -235,17 +249,22 @@ function headersOf(call: Call, status: number): object {
   return Object.fromEntries(names.map((name) => [name, { $ref: `#/components/headers/${name}` }]));
 }
 
-/** `metadata.KEY` as an exploded object. Generated clients would send the name itself. */
-function withAnyKey(parameter: Parameter): object {
-  if (!parameter.name.endsWith('.KEY')) return parameter;
-  const family = parameter.name.slice(0, -'.KEY'.length);
-  const schema = {
-    type: 'object',
-    propertyNames: { pattern: `^${family}\\.` },
-    additionalProperties: parameter.schema,
-    examples: [{ [`${family}.user_id`]: 'u-17' }],
-  };
-  return { ...parameter, style: 'form', explode: true, schema };
+/** The document has one spelling of each parameter: the one that generated clients can send. */
+function shownParameters(parameter: Parameter): object[] {
+  // `include[]` and `include` would become the same field.
+  if (parameter.name.endsWith('[]')) return [];
+  if (parameter.name !== METADATA_FILTERS) return [parameter];
+  return [
+    {
+      ...parameter,
+      name: 'metadata',
+      description: `KEY=VALUE, once for each field. ${parameter.description}`,
+      style: 'form',
+      explode: true,
+      schema: { type: 'array', items: { type: 'string', pattern: '^[^=]+=' } },
+      example: ['user_id=u-17'],
+    },
+  ];
 }
 
 function mapValues<A, B>(

@@ -42,7 +42,7 @@ interface OperationOptions<P, Q, R> {
   readonly params?: P;
   /** Query parameters; others are refused. `metadata.KEY` stands for both spellings of the filters by metadata. Lists may be repeated. */
   readonly query?: Q;
-  /** Any query is accepted, because it is for the upstream. */
+  /** Any query is accepted, because it is for the upstream, or a stream parses it. */
   readonly isQueryOpen?: true;
   /** Query parameters that must be sent. One with a default may still be absent, for clients that were written before. */
   readonly required?: readonly R[];
@@ -86,7 +86,7 @@ function successResponses({ success, mediaTypes = ['application/json'], lines, r
   return Object.fromEntries(
     Object.entries(success).map(([status, schema]) => {
       const description = MEANING[status] ?? '';
-      const content = { ...Object.fromEntries(mediaTypes.map((type) => [type, { schema }])), ...asLines };
+      const content = { ...Object.fromEntries(mediaTypes.map((type) => [type, { schema: type === 'text/event-stream' ? { type: 'string' } : schema }])), ...asLines };
       return [status, schema === null ? { description, type: 'null' } : { description, content, ...(headers && { headers }) }];
     }),
   );
@@ -211,7 +211,7 @@ export interface RouteDeps {
   readonly store: ContextService;
   readonly listing: Pick<Listing, 'page'>;
   readonly changes: Pick<Changes, 'start' | 'page' | 'cursorOf'>;
-  readonly streams?: Pick<StreamServer, 'max' | 'mount' | 'revoke' | 'openChanges'>;
+  readonly streams?: Pick<StreamServer, 'max' | 'mount' | 'revoke' | 'openContext' | 'openDraft' | 'openChanges'>;
   readonly bill: Pick<Bill, 'page' | 'priced' | 'accounts' | 'isFree'>;
   readonly search: Pick<Search, 'page'>;
   readonly recall: Pick<Recall, 'recall' | 'read'>;

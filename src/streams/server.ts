@@ -16,7 +16,6 @@ import { eachInSlices, SHARED } from '../base/time-slices.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import { ChangeStreams, type ChangeSource, type ChangesOpening } from './change-streams.ts';
 import { selectDraft } from './draft-feed.ts';
-import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
 import { dialPeer, FIRST_ID_HEADER, Relay, type DialOptions, type DialOutcome } from './relay.ts';
 import { acceptsEvents, CLIENT_STREAM_PATH, parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, type StreamRequest } from './request.ts';
@@ -29,7 +28,6 @@ import { UnreadFrames } from './unread-frames.ts';
 const INBOUND_BYTES_MAX = 4 * 1024;
 /** Fragments of an incomplete message cost far more memory than their bytes. */
 const INBOUND_FRAGMENTS_MAX = 32;
-const STREAM_CALL = { rights: ['read'], lasting: 'stream', takesQueryToken: true } as const;
 const WEB_SOCKETS = {
   noServer: true,
   clientTracking: false,
@@ -167,17 +165,23 @@ export class StreamServer {
     openResponse(socket, (response) => api.routing(request, response));
   }
 
-  /** Mounts the route of both transports. Calls `onOpen` before the first frame of each stream. */
+  /** Sends the upgrades of clients to the routes of `api`. Calls `onOpen` before the first frame of each stream. */
   mount(api: FastifyInstance, onOpen?: OnOpen): void {
     this.onOpen = onOpen;
     this.api = api;
-    api.get<{ Params: { id: string } }>('/contexts/:id/stream', { schema: { hide: true, call: { name: 'streamContext', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
-      this.assertStream(request);
-      return this.openClient(reply, this.preparing(parseStreamRequest(request.params, request.url, request.headers)));
-    });
-    api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true, call: { name: 'streamDraft', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
-      return this.openEvents(reply, this.preparing(parseDraftStreamRequest(request.params, request.raw.url ?? '', request.headers)));
-    });
+  }
+
+  /** Answers a request for the stream of a context, in both transports. Throws ApiError. */
+  openContext(reply: FastifyReply, path: { readonly id: string }): Promise<FastifyReply> {
+    const { request } = reply;
+    this.assertStream(request);
+    return this.openClient(reply, this.preparing(parseStreamRequest(path, request.url, request.headers)));
+  }
+
+  /** Answers a request for the stream of a draft. Throws ApiError. */
+  openDraft(reply: FastifyReply, path: { readonly id: string; readonly draft: string }): Promise<FastifyReply> {
+    const { raw, headers } = reply.request;
+    return this.openEvents(reply, this.preparing(parseDraftStreamRequest(path, raw.url ?? '', headers)));
   }
 
   /** Answers a request for the feed of changes as a stream. Throws ApiError. */

@@ -34,14 +34,13 @@ export function endless(): Readable {
   return stream;
 }
 
-const schema = {
-  call: { name: 'streamContext', rights: ['read'], lasting: 'stream', takesQueryToken: true },
-} as const;
 const streams: NonNullable<AppDeps['streams']> = {
   max: 8,
   revoke: () => false,
   openChanges: async (reply) => reply.send(endless()),
-  mount: (api) => void api.get('/contexts/:id/stream', { schema }, async () => endless()),
+  openContext: async (reply) => reply.send(endless()),
+  openDraft: async (reply) => reply.send(endless()),
+  mount: () => undefined,
 };
 
 export async function openApp(t: TestContext, env: Record<string, string>, extra = {}) {

@@ -330,7 +330,15 @@ test('a route without its rights or its subject keeps the node from starting', a
   for (const [url, schema] of routes) {
     const mount = (api: FastifyInstance) =>
       void api.get(url, { schema: schema as object }, () => '');
-    const streams = { max: 1, revoke: () => false, mount, openChanges: () => assert.fail() };
+    const open = () => assert.fail();
+    const streams = {
+      max: 1,
+      revoke: () => false,
+      mount,
+      openChanges: open,
+      openContext: open,
+      openDraft: open,
+    };
     await assert.rejects(startApp({}, { streams }), /new must declare call\.rights/);
   }
 });

@@ -171,7 +171,8 @@ test('the table has every call of the OpenAPI document, with its x-needs', async
   const { json } = await call(`${cluster.url()}/openapi.json`);
   type Operation = { operationId: string; 'x-needs': CallNeeds };
   const documented = Object.entries(json['paths'] as Record<string, Record<string, Operation>>)
-    .filter(([path]) => path.startsWith('/v1'))
+    // The table's calls must end, and a stream does not.
+    .filter(([path]) => path.startsWith('/v1') && !path.endsWith('/stream'))
     .flatMap(([, methods]) => Object.values(methods));
   const names = documented.map(({ operationId }) => operationId);
   assert.deepEqual(new Set(CALLS.map(({ name }) => name)), new Set([...names, 'mcp']));

@@ -27,13 +27,15 @@ const CHECKS = [
   'headers_are_documented',
   'required_is_documented',
 ];
-/** They need further nodes, an archive, or an upstream. */
+/** They need further nodes, an archive or an upstream, or are streams, which do not end. */
 const NEVER_SUCCEED = [
   'adoptArchive',
   'drainNode',
   'getUpstream',
   'removeNode',
   'searchMessages',
+  'streamContext',
+  'streamDraft',
   ...GATEWAY_CALLS.map(({ name }) => name),
 ].toSorted();
 
@@ -54,6 +56,7 @@ test('schemathesis finds no answer that differs from the document', async (t) =>
     '--suppress-health-check=all',
     '--max-redirects=0',
     '--request-timeout=120',
+    '--exclude-path-regex=/stream$',
     '--no-shrink',
     ...(process.env['SCHEMATHESIS_ARGS'] ?? SAMPLE).split(' '),
   ];

@@ -35,7 +35,7 @@ const operations = Object.entries(document.paths).flatMap(([path, calls]) => Obj
 test('the document is OpenAPI 3 with every route and unique operation ids', () => {
   assert.match(document.openapi, /^3\.1\.\d$/);
   assert.ok(document.info.title !== '' && document.info.version !== '');
-  assert.deepEqual(Object.entries(document.components.securitySchemes).map(([name, { type }]) => [name, type]), [['apiKey', 'http'], ['clientCertificate', 'mutualTLS']]);
+  assert.deepEqual(Object.entries(document.components.securitySchemes).map(([name, { type }]) => [name, type]), [['apiKey', 'http']]);
   for (const name of Object.keys(document.components.securitySchemes)) assert.ok(document.security.some((way) => name in way), name);
   const ids = operations.map(({ operation }) => operation.operationId);
   assert.equal(new Set(ids).size, ids.length);
@@ -46,7 +46,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'getClusterHistory', 'getClusterJobs', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getShare', 'getTail', 'getUpstream', 'getWindow', 'listCompactions',
     'listApps', 'listTenants', 'listChanges', 'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMessage', 'patchMessageById', 'patchMetadata', 'ping', 'putContext', 'readRecalled', 'ready', 'recall', 'recordBackup',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'rewindMessages',
-    'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'summarise', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
+    'searchMessages', 'searchRecent', 'stopDraft', 'streamContext', 'streamDraft', 'sumCosts', 'summarise', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
     ...['createChatCompletion', 'createResponse', 'createMessage', 'createEmbeddings', 'listModels'].flatMap((name) => [name, `${name}InContext`, `${name}InApp`]), 'getResponse', 'deleteResponse', 'listInputItems',
     ...['getModel', 'createCompletion', 'createModeration', 'rerank', 'compactResponse', 'countInputTokens', 'countMessageTokens', 'createSpeech', 'createTranscription',
       'createTranslation', 'createImage', 'createImageEdit', 'createImageVariation'].flatMap((name) => [name, `${name}InContext`, `${name}InApp`]),
@@ -62,7 +62,7 @@ test('every call needs the rights of docs/security.md, and those of operators ar
     [/^eraseTenant$|Cluster|Archive|Node$|^(transferGroup|recordBackup|getUpstream)$/, 'admin'],
     [/^create(ChatCompletion|Response|Message)In/, 'append generate read'],
     [/Completion|Model|Embeddings|Moderation|Speech|Trans(cription|lation)|Image|^(rerank|count|compactResponse|createResponse|createMessage)/, 'generate'],
-    [/^(get|list|search|find|read|recall|sumCosts)/, 'read'],
+    [/^(get|list|search|find|read|recall|stream|sumCosts)/, 'read'],
     [/Drafts?$|^(putContext|appendMessages|reportUsage|createConversation|createItems)$/, 'append'],
     [/^(forkContext|summarise)$/, 'read write'],
     [/./, 'write'],

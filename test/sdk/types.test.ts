@@ -19,7 +19,7 @@ const USED = {
   answers: ['searchMessages', 'searchRecent', 'recall', 'summarise', 'reportUsage', 'sumCosts', 'listCosts', 'listApps', 'listTenants', 'listChanges', 'getAccess', 'createToken', 'getShare'],
 };
 /** Parameters that the client takes in another form. */
-const OWN_PARAMETERS = ['q', 'metadata.KEY'];
+const OWN_PARAMETERS = ['q', 'metadata'];
 
 interface Schema {
   readonly type?: unknown;
@@ -41,6 +41,11 @@ interface Operation {
 interface Document {
   readonly paths: Record<string, Record<string, Operation>>;
   readonly components: { readonly schemas: Schemas };
+}
+
+/** TypeScript can express the schemas that src/http/generator-schemas.ts widens for other languages. */
+function exactOf(value: { readonly if?: unknown; readonly else?: unknown } | null): unknown {
+  return isDeepStrictEqual(value?.else, { not: {} }) ? value?.if : value;
 }
 
 /** The schemas of USED. Those of calls are fields of `Queries`, `Bodies` and `Answers`. */
@@ -114,7 +119,7 @@ function tidied(code: string): string {
 test('sdk/src/client/api.ts is in step with the OpenAPI document', async (t) => {
   const { app } = await startApp();
   t.after(() => app.close());
-  const document = JSON.parse((await app.inject('/openapi.json')).body, (key, value) => (key === 'examples' ? undefined : value));
+  const document = JSON.parse((await app.inject('/openapi.json')).body, (key, value) => (key === 'examples' ? undefined : exactOf(value)));
   const used = usedSchemas(document);
   const shared = sharedFields(used);
   const referring = JSON.parse(JSON.stringify(used, (_key, value: Schema | null) => (value?.type === 'object' ? withReferences(value, shared) : value)));

@@ -27,7 +27,7 @@ export const FILTERS = { 'metadata.KEY': { type: 'string', description: 'Only co
 const USER = { type: 'string', minLength: 1, maxLength: PERSON_LENGTH_MAX } as const;
 export const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 export const LIST_FILTERS = {
-  'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
+  'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has this top-level field: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
   user: { ...USER, description: 'Only contexts that this person owns or has written in. Each then has the field share.' },
 } as const;
 
@@ -71,7 +71,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     query: {
       prefix: { type: 'string', description: 'Only contexts whose id starts with it. Not empty.' },
       user: { ...USER, description: 'Erases the contexts of this person, and her messages in those that others share.' },
-      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty. Without user, metadata.user_id stands for it.' },
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty. Without user, the key user_id stands for it.' },
       updated_before: { type: 'string', description: 'Only contexts whose updated_at is before this time: RFC 3339, or a day in UTC. Not in the future.' },
       purge: { type: 'boolean', const: true, description: 'Send purge=true: this call erases permanently.' },
     },

@@ -28,7 +28,7 @@ import { assertBelowDailyLimit } from './daily-limit.ts';
 import { HEADERS, isProvidersChat, turnOf } from './gateway-turn.ts';
 import { IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts, passesKey } from './passed-path-and-headers.ts';
-import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
+import { anyObject, CONTEXT, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
 
 const NAMED_CALL = /^(?:\/v1)+\/(?:chat\/completions|responses|messages)(?:\?|$)/;
 const RESPONSE_CALL = /^\/v1\/responses\/([^/?]+)/;
@@ -36,6 +36,21 @@ const NO_BODY = Buffer.alloc(0);
 const UPSTREAM_ERRORS = ['not_found', 'upstream_failed', 'upstream_timeout'] as const;
 const RESPONSE = { response: { type: 'string', description: 'Response id.' } } as const;
 const FORM = 'multipart/form-data';
+const FILE = { type: 'string', format: 'binary' } as const;
+/** Calls whose upstream expects a form. */
+const FORM_PATH = /\/(transcriptions|translations|edits|variations)$/;
+/** ogen needs the fields of a form, and openapi-generator needs the form before the JSON. */
+const FORM_BODY = {
+  content: {
+    [FORM]: {
+      schema: {
+        type: 'object',
+        properties: { model: text, prompt: text, file: FILE, image: FILE },
+      },
+    },
+    'application/json': { schema: anyObject },
+  },
+} as const;
 const MODEL = { model: { type: 'string', description: 'Model id. It may have slashes.' } } as const;
 const CONVERSING = {
   description:
@@ -117,11 +132,10 @@ function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): vo
       params: { ...params, ...(path === MODEL_PATH && MODEL) },
       isQueryOpen: true,
       success: { 200: anyObject },
-      ...(method === 'POST' && { body: anyObject }),
+      ...(method === 'POST' && { body: FORM_PATH.test(path) ? FORM_BODY : anyObject }),
       ...(kind === 'turn' ? CONVERSING : PASSED),
     });
-    const forms = kind === 'upload' && { consumes: ['application/json', FORM] };
-    api.route({ method, url: routeOf(base, path), handler, schema: { ...described, ...forms } });
+    api.route({ method, url: routeOf(base, path), handler, schema: described });
   }
 }
 

@@ -8,7 +8,7 @@ import type { Consistency, Freshness } from '../../queries/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { JOB_NAMES, JOB_STATES } from '../../base/job.ts';
-import { ERROR_STATUS, type ErrorCode } from '../../base/errors.ts';
+import { DAILY_LIMIT, ERROR_REASONS, ERROR_STATUS, type ErrorCode } from '../../base/errors.ts';
 import { CONTEXT_CALLS } from './call-schemas.ts';
 
 type Component = Readonly<Record<string, unknown>> & { readonly $id: string };
@@ -201,8 +201,8 @@ export const COMPONENTS: readonly Component[] = [
       expires_at: { ...instant, description: 'claim_held: end of the claim.' },
       offset: { ...count, description: 'conflict: chunks that the draft has.' },
       seq: { ...count, description: 'message_exists: the message with that id. draft_ended: the message that finished it.' },
-      reason: { type: 'string', enum: ['finished', 'deleted', 'stopped', 'expired'], description: 'draft_ended: how it ended.' },
-      limit: { type: 'string', enum: ['requests', 'bytes', 'contexts', 'streams', 'share'], description: 'rate_limited: the limit of the tenant.' },
+      reason: { type: 'string', enum: ERROR_REASONS, description: 'draft_ended: how it ended. `erased`, also with conflict: an erasure has overtaken the call, so do not repeat it.' },
+      limit: { type: 'string', enum: ['requests', 'bytes', 'contexts', 'streams', 'share', DAILY_LIMIT], description: 'rate_limited: the limit of the tenant or the application.' },
       active_nodes: { ...count, description: 'would_lose_quorum: nodes that would be left.' },
       groups: { ...count, description: 'would_lose_quorum: groups that would be lost.' },
       outcome: { type: 'string', enum: ['unknown', 'not_applied'], description: 'Whether a failed write may have been applied.' },
@@ -344,6 +344,11 @@ export const COMPONENTS: readonly Component[] = [
     ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, recalled, dialect, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=gemini: as Window, with Gemini's contents.",
+  },
+  {
+    $id: 'AnyWindow',
+    oneOf: ['Window', 'ProviderWindow', 'ResponsesWindow', 'GeminiWindow', 'Explanation'].map(ref),
+    description: 'Its fields depend on `for` and `explain`.',
   },
   {
     $id: 'Cluster',

@@ -31,7 +31,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       ...FRESHNESS,
     },
     headers: { 'If-None-Match': { type: 'string', description: 'ETag of an earlier answer.' } },
-    success: { 200: { oneOf: [ref('Window'), ref('ProviderWindow'), ref('ResponsesWindow'), ref('GeminiWindow'), ref('Explanation')] }, 304: null },
+    success: { 200: ref('AnyWindow'), 304: null },
     errors: [...READ_ERRORS, 'conflict', 'payload_too_large', 'archive_unavailable'],
   });
   api.get('/contexts/:id/context', { schema: getWindow }, async (request, reply) => {

@@ -16,9 +16,7 @@ export const WINDOW_FIELD = {
 } as const;
 
 export const WINDOW_ANSWER = {
-  window: {
-    oneOf: [ref('Window'), ref('ProviderWindow'), ref('ResponsesWindow'), ref('GeminiWindow')],
-  },
+  window: ref('AnyWindow'),
   window_error: ref('Error'),
 } as const;
 

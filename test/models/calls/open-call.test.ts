@@ -160,7 +160,7 @@ test('a call that has expired may be retried, and one that was ended may not', a
     await once(abort.signal, 'abort', { signal: AbortSignal.timeout(5000) });
     return [abort.signal.reason.code, abort.signal.reason.fields.reason];
   };
-  const ended = (reason: string) => new ApiError('draft_ended', '', { reason });
+  const ended = (reason: 'expired' | 'deleted') => new ApiError('draft_ended', '', { reason });
   assert.deepEqual(await endedBy(ended('expired')), ['raft_unavailable', undefined]);
   assert.deepEqual(await endedBy(ended('deleted')), ['draft_ended', 'deleted']);
   assert.deepEqual(await endedBy(new ApiError('draft_not_found', '')), ['draft_ended', 'erased']);
