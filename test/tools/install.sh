@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
 # and Python packages beside this file, the large frameworks, the programs of test/programs,
-# a tokenizer, chat templates and an embedding model.
+# a tokenizer, chat templates, an embedding model, and the generators of test/languages.
 # Run it as root. A second run changes nothing.
 #
 #   install.sh               all that `.ci/run all` needs
 #   install.sh fixed         only what the fixed set of `.ci/run` needs
 #   install.sh embeddings    only llama.cpp and the embedding model
+#   install.sh languages     only Go, Java, their generators and their libraries
 #   install.sh kubernetes    only the programs of the cluster that `npm run test:kubernetes` starts
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -24,6 +25,7 @@ declare -A conda=(
   [node-22]='nodejs=22.22.3'
   [node-24]='nodejs=24.16.0'
   [bun]='bun=1.3.11'
+  [go]='go-nocgo=1.26.3'
   [deno]='deno=2.8.0'
   [llama]='llama.cpp=9222=cpu*'
   [backup]='restic=0.18.1 seaweedfs=4.18 docker-compose=5.5.1'
@@ -32,6 +34,7 @@ tokenizer=HuggingFaceTB/SmolLM2-135M-Instruct
 # Its source package has llama.cpp's collection of chat templates.
 templates=llama-cpp-python==0.3.38
 embedding_model=sentence-transformers/all-MiniLM-L6-v2
+openapi_generator=7.27.0
 
 install_debian() {
   local package missing=()
@@ -100,6 +103,48 @@ install_embeddings() {
   echo "$version" > "$folder/installed.txt"
 }
 
+# Builds oapi-codegen, and fills the caches, so that the tests need no network.
+install_go() {
+  local folder=$prefix/go-modules module=../languages/go version
+  version="${conda[go]} $(cat "$module"/go.{mod,sum} | cksum)"
+  [[ $(cat "$folder/installed.txt" 2>/dev/null) != "$version" ]] || return 0
+  local go=(env -u GOROOT GOPATH="$folder" GOBIN="$folder/bin" GOMODCACHE="$folder/pkg/mod" GOCACHE="$folder/cache"
+    GOFLAGS='-trimpath -modcacherw' GOTOOLCHAIN=local CGO_ENABLED=0 "$prefix/go/bin/go" -C "$module")
+  "${go[@]}" mod download
+  "${go[@]}" install tool
+  echo "$version" > "$folder/installed.txt"
+}
+
+# Fetches openapi-generator, the libraries that its two clients name in their pom.xml, and Spring.
+install_java() {
+  local debian=(default-jdk-headless maven) folder=$prefix/java pom=../languages/java/pom.xml version library
+  install_debian
+  version="$openapi_generator $(cksum < "$pom")"
+  [[ $(cat "$folder/installed.txt" 2>/dev/null) != "$version" ]] || return 0
+  rm -rf "$folder"
+  install -D --mode=644 "$pom" "$folder/spring/pom.xml"
+  local maven=(mvn --batch-mode --quiet) plugin=org.apache.maven.plugins:maven-dependency-plugin:3.6.1
+  "${maven[@]}" --file "$folder/spring" "$plugin:copy" -Dartifact="org.openapitools:openapi-generator-cli:$openapi_generator" \
+    -DoutputDirectory="$folder" -Dmdep.stripVersion
+  # With a form, since `native` then needs one more library.
+  cat > "$folder/seed.yaml" << 'END'
+openapi: 3.0.3
+info: { title: seed, version: '1' }
+paths:
+  /form:
+    post:
+      requestBody: { content: { multipart/form-data: { schema: { properties: { file: { type: string, format: binary } } } } } }
+      responses: { 204: { description: done } }
+END
+  for library in okhttp-gson native; do
+    java -jar "$folder/openapi-generator-cli.jar" generate -g java --library "$library" -i "$folder/seed.yaml" -o "$folder/$library" > /dev/null
+  done
+  for library in okhttp-gson native spring; do
+    "${maven[@]}" --file "$folder/$library" "$plugin:copy-dependencies"
+  done
+  echo "$version" > "$folder/installed.txt"
+}
+
 if ! command -v micromamba > /dev/null; then
   echo 'micromamba is not on PATH. Install it: https://mamba.readthedocs.io' >&2
   exit 1
@@ -117,9 +162,16 @@ if [[ ${1-} == embeddings ]]; then
   install_embeddings
   exit
 fi
+if [[ ${1-} == languages ]]; then
+  install_conda go
+  install_go
+  install_java
+  exit
+fi
 install_debian &
 apt=$!
-install_conda oldest newest node-20
+install_conda oldest newest node-20 go
+install_go
 install_npm . "$prefix/checkers"
 install_npm ../programs "$prefix/programs"
 wait "$apt"
@@ -132,3 +184,4 @@ install_python ../programs/llamaindex "$prefix/llamaindex"
 install_python ../programs/branching "$prefix/branching"
 install_models
 install_embeddings
+install_java

@@ -36,6 +36,7 @@ const PARTS: Readonly<Record<string, Part>> = {
     ],
     fixed: ['programs/codex'],
   },
+  languages: { files: ['languages/*'], fixed: ['languages/go-client'] },
   // Further cases and variants. They need only Node and Postgres, but much time.
   drills: {
     files: [
