@@ -56,6 +56,7 @@ BODIES = {
     "createConversation": ITEMS,
     "createItems": ITEMS,
     "createToken": {"contexts": ["a*"]},
+    "forkContext": {"id": "copy"},
     "recordBackup": {"state": "finished"},
     "reportUsage": {"version": 2, "input_tokens": 100},
     "restoreContext": {"id": "saved", "source": "a", "run": 1, "first": True, "rows": []},
