@@ -2,7 +2,10 @@
  * Members of JSON objects as text, so that tool inputs and outputs keep their digits and key order. Works on text that
  * JSON.parse has accepted.
  */
+import { wellFormed } from '../base/well-formed.ts';
 import { afterSpace, asObject, elementTexts, forEachMember, isObject, memberTexts, parseOr, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
+
+export { wellFormed };
 
 export { asObject, elementTexts, isObject, memberTexts, type JsonObject };
 
@@ -94,17 +97,6 @@ export function objectText(text: string): string | null {
   const trimmed = text.trim();
   if (!trimmed.startsWith('{') || valueEnd(trimmed, 0, DEPTH_MAX) === TOO_DEEP) return null;
   return parseOr(trimmed, null) === null ? null : wellFormed(trimmed);
-}
-
-/** An escaped backslash, surrogate pair or lone surrogate. Only the last is replaced. */
-const ESCAPES = /\\\\|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}|\\u[dD][89a-fA-F][0-9a-fA-F]{2}/g;
-const HALF_UNITS = '\\ud800'.length;
-
-/** Replaces lone surrogates, escaped or not. */
-export function wellFormed(text: string): string {
-  const whole = text.isWellFormed() ? text : text.toWellFormed();
-  if (!whole.includes('\\ud') && !whole.includes('\\uD')) return whole;
-  return whole.replace(ESCAPES, (match) => (match.length === HALF_UNITS ? '\\ufffd' : match));
 }
 
 function keyIs(text: string, start: number, end: number, name: string): boolean {

@@ -3,6 +3,7 @@
  * SMALL_BYTES are not counted: the number of connections bounds them.
  */
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { disconnected } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { BodyPlace, SMALL_BYTES } from './body-place.ts';
 import { whileConnected } from './callers.ts';
@@ -93,10 +94,11 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
   api.addHook('preParsing', (request, reply, payload, done) => {
     const { bodyPlace: place } = request;
     if (place === null || announcedBytes(request) !== null) return done(null, payload);
-    const body = new UnknownLength({ place, growing, client: () => clientOf(request), bytesMax: request.routeOptions.bodyLimit ?? bodyBytesMax });
+    const body = new UnknownLength({ place, growing, client: () => clientOf(request), bytesMax: request.routeOptions.bodyLimit ?? bodyBytesMax, waitAsLarge: () => request.waitAsLarge?.() });
     body.once('error', () => leaveUnread(request, reply));
     reply.raw.once('close', () => {
-      body.destroy();
+      // The error ends fastify's parser, so that the call still gets its audit line.
+      body.destroy(reply.raw.writableEnded ? undefined : disconnected());
       // Node.js discards the rest of a body only if nothing reads it.
       payload.unpipe(body).resume();
     });

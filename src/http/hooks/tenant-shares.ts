@@ -7,6 +7,13 @@ import { callsModel, isReading, lastingOf } from './rights.ts';
 import { announcedBytes, leaveUnread, SMALL_BYTES } from './memory-limits.ts';
 import { bodyOf } from '../operation.ts';
 
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** A body without a length begins as a short call. Call this once it has become a large one. */
+    waitAsLarge: (() => Promise<void> | null) | null;
+  }
+}
+
 /** About the CPU time of a short call, of a shared add, of a body's byte, and of a byte from disk. */
 export const PRICE_MS = { call: 0.3, add: 0.05, bodyByte: 0.0001, sentByte: 0.00002 } as const;
 /** Most of a request for a model is history, which is only passed on. */
@@ -29,35 +36,43 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     return isLarge ? 'long' : 'short';
   };
   let hasTenants = false;
-  const enter = (request: FastifyRequest, reply: FastifyReply, done: (error?: Error) => void) => {
+  const enter = (
+    request: FastifyRequest,
+    reply: FastifyReply,
+    lane: Lane,
+  ): Promise<void> | null => {
+    const { tenant } = request.grant;
+    const hasDeposit = lane === 'long' && !callsModel(request);
+    const costMs = hasDeposit ? DEPOSIT_MS : PRICE_MS.call;
+    const start = (): null => {
+      calls.set(request, { lane });
+      if (hasDeposit) onceEnded(reply, () => shares.pay(tenant, lane, -costMs));
+      return null;
+    };
+    const turn = shares.enter(tenant, lane, { costMs, waitMs, client: () => clientOf(request) });
+    return turn === null ? start() : turn.then(() => void start());
+  };
+  api.decorateRequest('waitAsLarge', null);
+  api.addHook('onRequest', (request, reply, done) => {
     const { tenant } = request.grant;
     hasTenants ||= tenant !== '';
     const isShort = request.call.on === 'context' || request.call.isInteractive;
     if (tenant !== '' || (hasTenants && isShort)) shares.touch(tenant);
     if (tenant === '') return done();
-    const bytes = announcedBytes(request) ?? bodyOf(request).length;
-    const lane = laneOf(request, bytes);
-    const hasDeposit = lane === 'long' && !callsModel(request);
-    const costMs = hasDeposit ? DEPOSIT_MS : PRICE_MS.call;
-    const start = (): void => {
-      calls.set(request, { lane });
-      if (hasDeposit) onceEnded(reply, () => shares.pay(tenant, lane, -costMs));
+    const bytes = announcedBytes(request);
+    const lane = laneOf(request, bytes ?? 0);
+    if (bytes === null && lane === 'short')
+      request.waitAsLarge = () => enter(request, reply, 'long');
+    const goOn = (): void => {
       if (!request.raw.socket.destroyed) done();
     };
-    const turn = shares.enter(tenant, lane, { costMs, waitMs, client: () => clientOf(request) });
-    if (turn === null) return start();
-    turn.then(start, (refusal: Error) => {
-      if (bytes > SMALL_BYTES && request.body === undefined) leaveUnread(request, reply);
+    const turn = enter(request, reply, lane);
+    if (turn === null) return goOn();
+    turn.then(goOn, (refusal: Error) => {
+      if ((bytes ?? Infinity) > SMALL_BYTES) leaveUnread(request, reply);
       done(refusal);
     });
-  };
-  // The size decides the lane, so a body without a length enters once it has arrived.
-  api.addHook('onRequest', (request, reply, done) =>
-    announcedBytes(request) === null ? done() : enter(request, reply, done),
-  );
-  api.addHook('preValidation', (request, reply, done) =>
-    announcedBytes(request) === null ? enter(request, reply, done) : done(),
-  );
+  });
   // The body has arrived.
   api.addHook('preHandler', (request, _reply, done) => {
     const call = hasTenants ? calls.get(request) : undefined;

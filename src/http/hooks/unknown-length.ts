@@ -4,7 +4,7 @@
  *
  *   the body is                     it holds                          and waits
  *   within SMALL_BYTES              nothing                           never
- *   larger, and still arriving      its bytes, in the pool `growing`  never
+ *   larger, and still arriving      its bytes, in the pool `growing`  only for its tenant's share
  *   larger, and has ended           a place of its size               as one with a length does
  *   too large for what is left      a place of the largest size       for that place, unread
  *
@@ -21,9 +21,11 @@ interface Options {
   readonly client: ClientName;
   /** The limit of the call. fastify refuses a body that exceeds it. */
   readonly bytesMax: number;
+  /** Awaited before the first reservation, so that a tenant beyond its share holds no memory. */
+  readonly waitAsLarge: () => Promise<void> | null | undefined;
 }
 
-/** Fails with ApiError overloaded. Destroy it when its request has ended. */
+/** Fails with ApiError: overloaded, rate_limited. Destroy it when its request has ended. */
 export class UnknownLength extends Transform {
   readonly #options: Options;
   #bytes = 0;
@@ -38,9 +40,9 @@ export class UnknownLength extends Transform {
 
   override _transform(chunk: Buffer, _encoding: BufferEncoding, done: TransformCallback): void {
     this.#bytes += chunk.length;
-    const { bytesMax } = this.#options;
-    if (this.#bytes > bytesMax || this.#tryToGrow()) return done(null, chunk);
-    this.#takePlace(bytesMax).then(() => done(null, chunk), done);
+    const needsNothing = this.#bytes <= this.#allowed || this.#bytes > this.#options.bytesMax;
+    if (needsNothing) done(null, chunk);
+    else this.#grow().then(() => done(null, chunk), done);
   }
 
   override _flush(done: TransformCallback): void {
@@ -55,15 +57,15 @@ export class UnknownLength extends Transform {
   }
 
   /** In steps, so that tiny chunks cost no reservation each. */
-  #tryToGrow(): boolean {
-    if (this.#bytes <= this.#allowed) return true;
-    const { growing, client } = this.#options;
+  async #grow(): Promise<void> {
+    const { growing, client, bytesMax, waitAsLarge } = this.#options;
+    if (this.#allowed === SMALL_BYTES) await waitAsLarge();
+    if (this.destroyed) return;
     const step = Math.max(SMALL_BYTES, this.#bytes - this.#allowed);
     const leave = growing.tryEnter(client, step);
-    if (leave === null) return false;
+    if (leave === null) return this.#takePlace(bytesMax);
     this.#leaves.push(leave);
     this.#allowed += step;
-    return true;
   }
 
   async #takePlace(bytes: number): Promise<void> {

@@ -4,10 +4,8 @@
  * conversation's own reads stay verbatim.
  */
 import type { FastifyInstance } from 'fastify';
+import { wellFormed } from '../../base/well-formed.ts';
 import type { Call } from './rights.ts';
-
-/** An escaped backslash, a whole pair, or else a half. In UTF-8, only an escape can be a half. */
-const ESCAPES = /\\\\|\\ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|(\\ud[89a-f][\da-f]{2})/gi;
 
 /** Covers every route registered on `api` afterwards. */
 export function mendSurrogates(api: FastifyInstance): void {
@@ -22,10 +20,8 @@ function readsMany({ on, rights }: Call): boolean {
   return on !== 'context' && rights.includes('read');
 }
 
+/** In UTF-8, only an escape can be half a pair, and most answers have none. */
 export function wellFormedJson(json: Buffer): Buffer {
-  if (!json.includes('\\ud') && !json.includes('\\uD')) return json;
-  const mended = json
-    .toString('latin1')
-    .replace(ESCAPES, (escape, half?: string) => (half === undefined ? escape : '\\ufffd'));
-  return Buffer.from(mended, 'latin1');
+  const mayHaveHalves = json.includes('\\ud') || json.includes('\\uD');
+  return mayHaveHalves ? Buffer.from(wellFormed(json.toString())) : json;
 }

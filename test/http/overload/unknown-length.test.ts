@@ -1,7 +1,11 @@
 /** Bodies without Content-Length reserve memory only as their bytes arrive. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Shares } from '../../../src/access/index.ts';
+import { ApiError } from '../../../src/base/errors.ts';
+import { loadConfig } from '../../../src/config/config.ts';
 import { listening, type Wire } from '../../support/http-wire.ts';
+import { until } from '../../support/mesh.ts';
 
 const KIB = 1024;
 /** Bodies have room for 8 MiB, and 2 MiB more while they arrive. One client gets half of each. */
@@ -81,4 +85,28 @@ test('its connection serves further calls', async (t) => {
   const wire = await open();
   for (const bytes of [100, 200 * KIB, 100]) upload(wire, bytes);
   assert.deepEqual(await wire.answers(3), [201, 201, 201]);
+});
+
+test("a tenant's small one takes the short lane, and a large one waits for the long lane unread", async (t) => {
+  const shares = new Shares(loadConfig({}).tenantLimits);
+  const lanes: string[] = [];
+  t.mock.method(shares, 'enter', (_tenant: string, lane: string) => {
+    lanes.push(lane);
+    return lane === 'long' ? Promise.reject(new ApiError('rate_limited', 'No share.')) : null;
+  });
+  const { open } = await listening(t, LIMITS, { shares });
+  const ofTenant = CHUNKED.replace('Host', 'Fastpaca-Tenant: acme\r\nHost');
+  // It never ends, so only a refusal before its end can answer it.
+  assert.deepEqual(await (await open()).send(ofTenant + chunk(body(100 * KIB))).answers(1), [429]);
+  assert.deepEqual(await (await open()).send(ofTenant + chunk(body(100)) + END).answers(1), [201]);
+  assert.deepEqual(lanes, ['short', 'long', 'short']);
+});
+
+test('one that breaks off gets its audit line', async (t) => {
+  const lines: { what: string; status: number }[] = [];
+  const audit = { write: (line: (typeof lines)[number]) => lines.push(line), keyIdOf() {} };
+  const { open } = await listening(t, LIMITS, { audit } as never);
+  (await open()).send(CHUNKED + chunk(body(100))).socket.end();
+  await until('the audit line', () => lines.length > 0);
+  assert.partialDeepStrictEqual(lines, [{ what: 'appendMessages', status: 400 }]);
 });
