@@ -34,7 +34,7 @@ export function chooseNode(
   if (isRequired) {
     throw new CliError(
       ExitCode.usage,
-      `the server needs Node 22.19, 24 or newer, and npm could not fetch ${name}. ` +
+      `the server needs Node 22.21, 24.9 or newer, and npm could not fetch ${name}. ` +
         `Install such a Node, or mend the cause:\n${failure}`,
     );
   }

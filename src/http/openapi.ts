@@ -258,7 +258,7 @@ function shownParameters(parameter: Parameter): object[] {
     {
       ...parameter,
       name: 'metadata',
-      description: `KEY=VALUE, once for each field. ${parameter.description}`,
+      description: `KEY=VALUE, once for each field. KEY ends at the first =. ${parameter.description}`,
       style: 'form',
       explode: true,
       schema: { type: 'array', items: { type: 'string', pattern: '^[^=]+=' } },

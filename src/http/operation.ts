@@ -155,7 +155,7 @@ function filtersIn(name: string, text: unknown): [key: string, value: string][] 
     const pair = String(parameterValue(name, each, { type: 'string' }));
     if (PRINTED.test(pair)) throw printedMap(name, pair);
     const at = pair.indexOf('=');
-    if (at < 1) throw invalid(name, `The query parameter metadata is ${JSON.stringify(shorten(pair))}. It must be KEY=VALUE, as in metadata=user_id=u-17.`);
+    if (at < 1 || pair.startsWith(FILTER_PREFIX)) throw invalid(name, `The query parameter metadata is ${JSON.stringify(shorten(pair))}. It must be KEY=VALUE, as in metadata=user_id=u-17.`);
     return [pair.slice(0, at), pair.slice(at + 1)];
   });
 }

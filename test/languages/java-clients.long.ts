@@ -2,10 +2,11 @@
 import { test } from 'node:test';
 import { assertScenario, startSite } from './page.ts';
 
+/** The manual's library, and the generator's default. */
 for (const [library, option] of [
+  ['native', ' --library native'],
   ['okhttp-gson', ''],
-  ['native', '--library native'],
-]) {
+] as const) {
   const site = await startSite('java');
   const { command, run } = site;
 
@@ -13,7 +14,7 @@ for (const [library, option] of [
     await run(
       'ln -s "$LIBRARIES/openapi-generator-cli.jar" .',
       command('curl'),
-      `${command('java')} ${option} > generator.log`,
+      `${command('java').replace(' --library native', option)} > generator.log`,
     );
     const printed = await run(
       `export CLASSPATH="classes:$LIBRARIES/${library}/target/dependency/*"`,

@@ -13,7 +13,7 @@ set -euo pipefail
 cd "$(dirname "$0")"
 
 debian=(
-  bubblewrap buildah chromium-headless-shell curl e2fsprogs gcc git iproute2 jq libc6-dev nginx-light openssl
+  bubblewrap buildah ca-certificates chromium-headless-shell curl e2fsprogs gcc git iproute2 jq libc6-dev nginx-light openssl
   pgbouncer postgresql prometheus python3-pip python3-venv shellcheck strace systemd unzip
 )
 # One folder each, outside the checkout: Postgres runs as another user. test/support/tools.ts finds them.
@@ -171,10 +171,11 @@ fi
 install_debian &
 apt=$!
 install_conda oldest newest node-20 go
-install_go
 install_npm . "$prefix/checkers"
 install_npm ../programs "$prefix/programs"
 wait "$apt"
+# Go needs Debian's certificates.
+install_go
 if [[ ${1-} == fixed ]]; then exit; fi
 install_conda "${!conda[@]}"
 install_npm ../frameworks "$prefix/frameworks"

@@ -5,6 +5,7 @@ import { ApiError } from '../../base/errors.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONTEXT, READ_ERRORS } from './schemas.ts';
+import { ACCESS_TOKEN } from './stream-routes.ts';
 
 /** Types that browsers may show. Others, HTML and SVG among them, could run scripts. */
 const SAFE_TYPES = /^(image\/(png|jpeg|gif|webp|avif)|audio\/[\w.+-]+|video\/[\w.+-]+|application\/pdf)$/;
@@ -14,15 +15,15 @@ export function mountAttachmentRoutes(api: Api, { store: { attachments }, metric
   const getAttachment = operation({
     call: { name: 'getAttachment', rights: ['read'], takesQueryToken: true },
     summary: 'Read a file of a message',
-    description: 'Answers with attachments=links link to it. It never changes.',
+    description: 'Answers with attachments=links link to it. It never changes. Images, audio, video and PDF come with their own media type.',
     params: { ...CONTEXT, sha256: { type: 'string', description: 'SHA-256 of the content, in lower-case hex.' } },
     query: {
       type: { type: 'string', description: 'Media type of the answer, as links have it; absent: that of the content. Types that browsers cannot show safely count as application/octet-stream.' },
-      access_token: { type: 'string', description: 'A token or JWT, for pages that cannot send a header.' },
+      ...ACCESS_TOKEN,
       base64: { type: 'string', description: 'Part of links to files that were sent as plain base64. Changes nothing here.' },
     },
     success: { 200: { type: 'string', format: 'binary' } },
-    mediaTypes: ['application/octet-stream', 'application/pdf', 'image/*', 'audio/*', 'video/*'],
+    mediaTypes: ['application/octet-stream'],
     errors: [...READ_ERRORS, 'not_found'],
   });
   api.get('/contexts/:id/attachments/:sha256', { schema: getAttachment }, async (request, reply) => {

@@ -48,6 +48,7 @@ for (const [query, cause] of [
   ['metadata=team=red&metadata.team=blue', /two values/],
   ['metadata.team=blue&metadata=team=red', /two values/],
   ['metadata={team=red}', /printed map/],
+  ['metadata=metadata.team=red', /KEY=VALUE/],
   ['metadata={}', /printed map/],
   ['metadata=[team=red,+year=1]', /printed map/],
   ['metadata=map[team:red]', /printed map/],

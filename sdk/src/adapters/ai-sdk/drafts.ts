@@ -6,7 +6,7 @@ import type { UIMessageChunk } from 'ai';
 import type { Client } from '../../client/client.ts';
 import { contextPath, randomId, type Context } from '../../client/context.ts';
 import type { Draft } from '../../client/draft.ts';
-import { FastpacaError, hasCode, isErased } from '../../client/errors.ts';
+import { endsDraft, FastpacaError, hasCode, isErased } from '../../client/errors.ts';
 import { ifExists } from '../history.ts';
 import { isTooLarge, REQUEST_CHARS_MAX, withNote } from '../oversize.ts';
 import { pause } from '../../client/transport.ts';
@@ -25,8 +25,6 @@ const TTL_SECONDS = 86_400;
 const TTL_SECONDS_MIN = 60;
 /** Difference between this clock and the store's that does no harm. */
 const SKEW_MS = 60_000;
-/** Errors of a draft after which nobody wants the answer. After others it only cannot be resumed. */
-const FINAL_REFUSAL = /^(draft_(ended|not_found)|context_(tombstoned|purged|not_found))$/;
 
 export interface OpenDraft {
   readonly draft: string;
@@ -46,7 +44,8 @@ export type Writer = ReturnType<typeof startWriter>;
 export function startWriter(draft: Draft, caller?: AbortSignal) {
   const writeRefused = draft.endedByNode;
   const signal = AbortSignal.any([draft.signal, writeRefused.signal, caller ?? []].flat());
-  const check = ({ code = '' }) => void (FINAL_REFUSAL.test(code) && writeRefused.abort());
+  // After other errors, the answer only cannot be resumed.
+  const check = (error: unknown) => void (endsDraft(error) && writeRefused.abort());
   const add = (chunk: UIMessageChunk) => draft.add(chunk).catch(check);
   const flush = () => draft.open().catch(check);
   const heartbeat = setInterval(add, HEARTBEAT_MS, HEARTBEAT);
