@@ -169,13 +169,12 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   return gateway.passOnAfter(path, { ...call, ...after }, after.destination.context);
 }
 
-/** A call that somebody has ended must not be repeated, and no common client repeats a 404. */
+/** A call that was stopped or erased must not be repeated, and no common client repeats a 404. */
 function withoutConflict(error: unknown): unknown {
   if (isErasure(error)) return new ApiError('context_not_found', 'An erasure has ended this call.');
   if (!(error instanceof ApiError) || error.code !== 'draft_ended') return error;
   const { reason } = error.fields;
-  const isEnded = reason === 'stopped' || reason === 'deleted';
-  return isEnded ? new ApiError('not_found', error.message, { reason }) : error;
+  return reason === 'stopped' ? new ApiError('not_found', error.message, { reason }) : error;
 }
 
 /** Whether a retry after 409 might store a withdrawn question again. The AI SDK ignores `x-should-retry`. */

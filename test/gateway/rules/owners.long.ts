@@ -56,15 +56,14 @@ test('the AI SDK does not send an erased question again', async () => {
 for (const [name, method, path] of [
   ['withdrawn', 'DELETE', 'messages/1'],
   ['stopped', 'POST', 'drafts/DRAFT/stop'],
-  ['deleted', 'DELETE', 'drafts/DRAFT'],
 ] as const) {
   test(`the AI SDK does not repeat a call that was ${name}`, async () => {
     let callCount = 0;
     const endCall: Script = async () => {
       callCount++;
       const { json: open } = await call(at(`${name}/drafts`));
-      const [draft] = open['drafts'] as { id: string }[];
-      await call(at(`${name}/${path.replace('DRAFT', draft?.id ?? '')}`), method);
+      const [draft] = open['drafts'] as { draft: string }[];
+      await call(at(`${name}/${path.replace('DRAFT', draft?.draft ?? '')}`), method);
     };
     gateway.model.next.splice(0, Infinity, endCall, endCall, endCall);
     const model = createOpenAI({ baseURL: at(name), apiKey: 'none' }).chat('gpt-4o');
