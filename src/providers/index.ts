@@ -18,5 +18,5 @@ export { shownRow } from './result-notes.ts';
 export { SPELLING, spellingOf, speltMessageOf } from './spelling/outline.ts';
 export type { SpeltMessage } from './spelling/outline.ts';
 export { isPlainMessage } from './spelling/passages.ts';
-export { isThinking, outcomeOf, transcriptOf, withoutThoughts, type TranscriptMessage } from './transcript.ts';
+export { isThinking, outcomeOf, transcriptOf, type TranscriptMessage } from './transcript.ts';
 export { UNANSWERED } from './tools.ts';

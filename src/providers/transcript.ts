@@ -13,6 +13,7 @@ import { FILE_NOTE, partText } from '../messages/part-text.ts';
 import { quotedText } from '../messages/quoted-text.ts';
 import { classifyPart, NO_ID, PartRole, SERVED_CALLS } from '../messages/tool-parts.ts';
 import { ROLES, speakerNamed } from '../messages/roles.ts';
+import { withoutThinking } from '../messages/thinking.ts';
 import { isReasoning } from '../contexts/index.ts';
 import { authorOf } from './chat-fields.ts';
 import { readContent } from './content.ts';
@@ -51,8 +52,6 @@ interface Place {
 const WEEKDAYS = 'Sunday Monday Tuesday Wednesday Thursday Friday Saturday'.split(' ');
 const DENIED = 'denied, did not run';
 const FAILED: readonly unknown[] = ['failed', 'incomplete'];
-/** Open models may write their thoughts at the start of their text. */
-const THOUGHTS = /^\s*<think>.*?<\/think>\s*/s;
 
 export function transcriptOf(messages: readonly TranscriptMessage[]): string {
   const transcript = new Transcript();
@@ -62,10 +61,6 @@ export function transcriptOf(messages: readonly TranscriptMessage[]): string {
 
 export function isThinking(part: JsonObject): boolean {
   return isReasoning(readPart(part, JSON.stringify(part)).kind);
-}
-
-export function withoutThoughts(answer: string): string {
-  return answer.replace(THOUGHTS, '');
 }
 
 class Transcript {
@@ -150,7 +145,7 @@ class Transcript {
     const items = parts.flatMap(readContent).filter((item) => item.type !== 'reasoning');
     if (items.length === 0) return;
     const whole = message.stretch ?? items.map(contentText).join('\n');
-    const text = speakerNamed(role) === 'assistant' ? withoutThoughts(whole) : whole;
+    const text = speakerNamed(role) === 'assistant' ? withoutThinking(whole) : whole;
     if (text !== '') this.#push(speakerLabel(role, author) + body(text));
   }
 }

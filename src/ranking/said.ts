@@ -4,7 +4,8 @@ import { CHAT_FIELDS } from '../messages/part-types.ts';
 import { quotedText } from '../messages/quoted-text.ts';
 import { classifyPart, PartRole } from '../messages/tool-parts.ts';
 import { speakerNamed } from '../messages/roles.ts';
-import { isThinking, outcomeOf, withoutThoughts } from '../providers/index.ts';
+import { withoutThinking } from '../messages/thinking.ts';
+import { isThinking, outcomeOf } from '../providers/index.ts';
 import { messageOf } from './lines.ts';
 import { textMessageOf, type MessageReader, type TextMessage } from './texts.ts';
 
@@ -35,7 +36,7 @@ export const saidIn: MessageReader = (line, isEnough): Said => {
   );
   const label = `${answers.length > 0 ? 'tool' : speaker}${nameIn(parts)}`;
   const message = textMessageOf(line, isEnough, { ...stored, role: quotedText(label), parts });
-  const text = speaker === 'assistant' ? withoutThoughts(message.text) : message.text;
+  const text = speaker === 'assistant' ? withoutThinking(message.text) : message.text;
   return { ...message, text, calls: idsOf(PartRole.call), answers, results };
 };
 

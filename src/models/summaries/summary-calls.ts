@@ -3,6 +3,7 @@ import { ApiError, stopping } from '../../base/errors.ts';
 import { within } from '../../base/pause.ts';
 import { JOBS } from '../../base/time-slices.ts';
 import { APP_FIELD, labelledFields, tenantOf, type ContextConfig } from '../../contexts/index.ts';
+import { withoutThinking } from '../../messages/thinking.ts';
 import {
   headOf,
   type Piece,
@@ -33,8 +34,6 @@ const BROKEN_OFF = ['error', 'abort', 'insufficient_system_resource'];
 const BREAKDOWNS = [200, 408, 500, 502, 504, 524];
 const RATE_CODE = /^429$|rate_limit/;
 const UNSTATED = { limit: null, isOfModel: true };
-/** Some templates open the thoughts in the prompt. A tag within a line may be a quotation. */
-const THOUGHTS = /^\s*<think>.*?(?:<\/think>|$)|^(?:(?!<think>).)*?\n<\/think>\n/s;
 const LAST_RECORDS_MS = 500;
 export const CLIENT = () => JOBS;
 
@@ -225,11 +224,11 @@ function textOf({ choices, usage, hasThinking = false }: Completion) {
     : [{ type: 'text', text: message?.content }];
   const texts = parts.map((part) => part?.type === 'text' && part.text);
   const content = texts.filter((part) => typeof part === 'string').join('');
-  const text = content.replace(THOUGHTS, '').trim();
+  const text = withoutThinking(content).trim();
   const hasThought = [
     text === '',
     hasThinking,
-    THOUGHTS.test(content),
+    text !== content.trim(),
     parts.some((part) => part?.type === 'thinking'),
     message?.reasoning_content,
     message?.reasoning,
