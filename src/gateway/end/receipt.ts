@@ -91,7 +91,7 @@ export interface Receipt {
   readonly chain?: string | undefined;
   /** Of the log up to here, if a request at a context's URL had all of it (find/log-digest.ts). */
   readonly log?: { readonly length: number; readonly digest: string } | undefined;
-  /** A digest of the request before its question, while it keeps every exchange (prompts/when-to-use-summary.ts). */
+  /** A digest of the request before its question, while it keeps every exchange (prompts/kept-exchanges.ts). */
   readonly settled?: string | undefined;
   readonly unsummarised?: Unsummarised | undefined;
   /** Present if the answer has paused its turn. */

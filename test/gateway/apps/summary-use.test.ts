@@ -46,6 +46,11 @@ interface Program {
   readonly prompt?: (n: number) => string;
   /** Changes the history before the tenth turn. */
   readonly change?: (history: Message[]) => Message[];
+  /** Changes the history in the tenth request alone. */
+  readonly once?: (history: Message[]) => Message[];
+  /** The model's text of an answer, and the program's. */
+  readonly written?: (answer: string) => string;
+  readonly kept?: (answer: string, n: number) => string;
   readonly modelName?: string;
   readonly words?: number;
 }
@@ -63,17 +68,20 @@ async function play(app: string, program: Program) {
       writer.seen.length = 0;
     }
     const question = `Step ${n}? Secret ${n}.`;
-    const messages = [system(program.prompt?.(n) ?? 'S'), ...history, ...ask(question, n)];
+    const shown = n === 10 ? (program.once?.(history) ?? history) : history;
+    const messages = [system(program.prompt?.(n) ?? 'S'), ...shown, ...ask(question, n)];
     const arrived = new Promise<Seen>((resolve) => model.next.push(resolve));
     const response = post(app, { model: modelName, messages }, headers);
     const seen = await arrived;
     if (n >= 10 && seen.text.includes('The gist.')) sent++;
     await summarise(id, modelName);
     const answer = telling(`A${n}${' word'.repeat(words)}`);
-    say(seen, answer, { tokens: undefined });
+    // A chat is recognised by its first answer, so the program keeps that one as it is.
+    const { written = String, kept = String } = n === 1 ? {} : program;
+    say(seen, written(answer), { tokens: undefined });
     id = (await response).headers.get('fastpaca-context') ?? '';
     await summarise(id, modelName);
-    history.push(user(question), assistant(answer));
+    history.push(user(question), assistant(kept(answer, n)));
   }
   assert.equal((await contextsOf(app)).length, 1);
   const trace = await tracePhrase(createClient({ baseUrl: url }), { id, phrase: 'Secret 2.' });
@@ -98,6 +106,31 @@ for (const [name, program] of Object.entries(RETRIEVING)) {
     assert.doesNotMatch(why, /No summary/);
   });
 }
+
+const HARMLESS: Record<string, Program> = {
+  'dropped thinking': { written: (answer) => `<think>\nLet me see.\n</think>\n\n${answer}` },
+  'dropped thinking with one tag': { written: (answer) => `Let me see.\n</think>\n\n${answer}` },
+  'a label before each answer': { kept: (answer) => `Bot: ${answer}` },
+  'other white space': { kept: (answer) => answer.replaceAll(' ', '\n') },
+  'a note added to an old question': {
+    change: (history) => history.with(2, user('Step 2? Secret 2. (pinned)')),
+  },
+  'an inserted exchange': {
+    change: (history) => history.toSpliced(2, 0, user('I like oak.'), assistant('Noted.')),
+  },
+};
+
+for (const [name, program] of Object.entries(HARMLESS)) {
+  test(`summaries go on with ${name}`, async () => {
+    assert.equal((await play(name.replaceAll(' ', '-'), program)).sent, 9);
+  });
+}
+
+test('summaries return after one request that has lacked an exchange', async () => {
+  const once = (history: Message[]) => history.toSpliced(2, 2);
+  assert.equal((await play('once', { once })).sent, 8);
+  assert.equal((await play('once-retrieving', { once, ask: wrapped })).sent, 8);
+});
 
 const longQuestion = (words: number) => (question: string) => [
   user(`${'oak '.repeat(words)}${question}`),
@@ -174,6 +207,7 @@ const UNSUMMARISED: Record<string, [Program, RegExp]> = {
   retrieving: [{ ask: wrapped, change: (history) => history.toSpliced(-4, 2) }, /dropped/],
   shortened: [{ ask: wrapped, change: (history) => history.with(2, user('Step 2?')) }, /changed/],
   reworded: [{ change: (history) => history.with(-2, user('Another question')) }, /changed/],
+  censored: [{ kept: (answer, n) => (n === 9 ? answer.slice(0, -15) : answer) }, /changed/],
   small: [{ ask: wrapped, words: 0 }, /within the budget/],
   mostlyPassages: [{ ask: longQuestion(750), words: 0 }, /within the budget/],
   crowded: [{ ask: longQuestion(1500) }, /no room/],
