@@ -407,6 +407,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/catalog/patterns.test.ts',
     test: 'pages and streams of several patterns report no change or purge of another context',
   },
+  'id-matches-as-prefix': {
+    source: 'archiver/search-scope.ts',
+    from: '[id, id]',
+    to: '[id, id + HIGHEST]',
+    file: 'test/archiver/search-scope.test.ts',
+    test: 'an exact id covers no id that continues it, and a prefix covers all',
+  },
   'leftovers-unnamed': {
     source: 'src/contexts/records/people/leftovers.ts',
     from: 'return mayHaveWords && (isOpener || hasSetMetadata);',
