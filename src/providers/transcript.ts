@@ -145,7 +145,9 @@ class Transcript {
     const items = parts.flatMap(readContent).filter((item) => item.type !== 'reasoning');
     if (items.length === 0) return;
     const whole = message.stretch ?? items.map(contentText).join('\n');
-    const text = speakerNamed(role) === 'assistant' ? withoutThinking(whole) : whole;
+    // A stretch begins after the thinking, perhaps within code that mentions its tags.
+    const mayThink = speakerNamed(role) === 'assistant' && message.stretch === undefined;
+    const text = mayThink ? withoutThinking(whole) : whole;
     if (text !== '') this.#push(speakerLabel(role, author) + body(text));
   }
 }

@@ -1,5 +1,6 @@
 /** A message as the passages of a window search and show it. */
 import { isObject, type JsonObject } from '../base/json.ts';
+import { readableText } from '../messages/message-texts.ts';
 import { CHAT_FIELDS } from '../messages/part-types.ts';
 import { quotedText } from '../messages/quoted-text.ts';
 import { classifyPart, PartRole } from '../messages/tool-parts.ts';
@@ -35,10 +36,23 @@ export const saidIn: MessageReader = (line, isEnough): Said => {
       : [],
   );
   const label = `${answers.length > 0 ? 'tool' : speaker}${nameIn(parts)}`;
-  const message = textMessageOf(line, isEnough, { ...stored, role: quotedText(label), parts });
-  const text = speaker === 'assistant' ? withoutThinking(message.text) : message.text;
-  return { ...message, text, calls: idsOf(PartRole.call), answers, results };
+  const mayThink = speaker === 'assistant' && line.includes('think');
+  const said = mayThink ? parts.map(saidPart) : parts;
+  const message = textMessageOf(line, isEnough, {
+    ...stored,
+    role: quotedText(label),
+    parts: said,
+  });
+  return { ...message, calls: idsOf(PartRole.call), answers, results };
 };
+
+/** Each step of an answer can begin with thinking. In a tool's data, the tags are content. */
+function saidPart(part: JsonObject): JsonObject {
+  if (classifyPart(part).role !== PartRole.none) return part;
+  const whole = readableText([part]);
+  const text = withoutThinking(whole);
+  return text === whole ? part : { type: 'text', text };
+}
 
 function nameIn(parts: readonly JsonObject[]): string {
   const name = parts.map((part) => part[CHAT_FIELDS]).find(isObject)?.['name'];

@@ -1,6 +1,9 @@
 /** The next piece of a summary: the text so far, and as much of the due range as fits a size. */
 import { parseForText } from '../base/exact-json.ts';
 import { FILE_NOTE, partText } from '../messages/part-text.ts';
+import { speakerNamed } from '../messages/roles.ts';
+import { withoutThinking } from '../messages/thinking.ts';
+import { classifyPart, PartRole } from '../messages/tool-parts.ts';
 import type { JsonObject } from '../base/json.ts';
 import { forEachSeq } from '../base/seq-ranges.ts';
 import { invalid } from '../base/validation.ts';
@@ -261,18 +264,26 @@ class PieceReader {
     const parts = rowParts(row);
     const density = whole.length / Math.max(1, parts[part]?.tokens ?? 0);
     const chars = Math.ceil(this.#tokensMax * Math.min(CHARS_MAX, Math.max(CHARS_MIN, density)));
-    const text = headOf(whole.slice(offset), chars);
+    const start = Math.max(offset, thinkingLength(message, whole));
+    const text = headOf(whole.slice(start), chars);
     this.tokens = this.#tokensMax;
     // A part that is large by its files stays as it is, for a summariser that reads them.
     const shown = text === whole ? message.parts : [{ type: 'text', text }];
     this.messages.push({ ...message, parts: shown, token_count: this.tokens });
     this.#taken.push({ seq, row, kept: [part], ...(text !== whole && { stretch: text }) });
     // No transcript shows thinking, so its rest needs no further pieces.
-    const hasRest = offset + text.length < whole.length && !message.parts.some(isThinking);
-    if (hasRest) return { seq, part, offset: offset + text.length };
+    const hasRest = start + text.length < whole.length && !message.parts.some(isThinking);
+    if (hasRest) return { seq, part, offset: start + text.length };
     const after = part + 1 < parts.length ? logPointAt(seq, part + 1) : logPointAt(seq + 1);
     return isBefore(after, end) ? after : end;
   }
+}
+
+/** A stretch may have neither tag, so the thinking is found in the whole text of the only part. */
+function thinkingLength({ role, parts }: PieceMessage, whole: string): number {
+  const isTool = parts.some((part) => classifyPart(part).role !== PartRole.none);
+  if (isTool || speakerNamed(role) !== 'assistant') return 0;
+  return whole.length - withoutThinking(whole).length;
 }
 
 /** About `chars` characters. It ends after a word, if one ends in its last quarter. */

@@ -82,3 +82,14 @@ test('thinking, files and blank texts get no vector, and a long text only for it
   assert.equal(pieces.length, 25);
   assert.ok(pieces.every(({ text }) => text.length <= 800));
 });
+
+test("each step of an answer is embedded without its thinking, and a tool's data whole", () => {
+  const parts = [
+    { type: 'text', text: '<think>Secret, so' },
+    { type: 'tool-read', toolCallId: 'a', state: 'output-available', output: 'Log.\n</think>\n' },
+    { type: 'text', text: 'Secret too.\n</think>\n\nDone.' },
+  ];
+  const [piece] = piecesToEmbed({ lines: linesOf([parts]) });
+  assert.match(piece?.text ?? '', /Log\.\s+<\/think>\s+Done\.$/);
+  assert.doesNotMatch(piece?.text ?? '', /Secret/);
+});

@@ -157,6 +157,17 @@ test('a huge message and the steps of one answer are summarised in pieces of the
   assert.deepEqual(chat.known, chat.facts);
 });
 
+test('no piece of a huge answer has its thinking', () => {
+  const chat = new Chat();
+  const answer = `${'Secret. '.repeat(2000)}\n</think>\n${'Public. '.repeat(2000)}`;
+  chat.add(chat.say('user'), message('assistant', [text(answer)], { each: 8000 }));
+  chat.add(...Array.from({ length: 30 }, () => chat.say('user')));
+  let shown = '';
+  for (let piece; (piece = chat.piece(1000)) !== null; chat.store(piece)) shown += piece.transcript;
+  assert.equal(shown.includes('Secret'), false);
+  assert.equal(shown.match(/Public/g)?.length, 2000);
+});
+
 test('an answer that grows, new metadata and a new system prompt keep the summary', () => {
   const chat = new Chat();
   const steps = chat.steps(30);
