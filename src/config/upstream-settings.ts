@@ -44,7 +44,9 @@ interface Upstreams {
 
 export const UPSTREAM_URLS = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
 export const UPSTREAM_KEY = /^(?!["'])[!-~]+$/;
-const CALL_PATH = /(?:\/chat\/completions|(?<=\/v1)\/(?:responses|messages|embeddings))\/*$/;
+/** On Azure, the segment after `deployments` is a name, which is often "embeddings". */
+const CALL_PATH =
+  /(?:\/chat\/completions|(?<=\/v1)\/(?:responses|messages)|(?<!\/deployments)\/embeddings)\/*$/;
 
 export function isUpstreamUrl(url: string): boolean {
   if (url === ECHO) return true;

@@ -38,3 +38,18 @@ test('a server without an embedding model gets a warning', () => {
   assert.match(warnings.join(), /_URL is ignored: set FASTPACA_EMBEDDING_MODEL/);
   assert.deepEqual(loadEnvironment({ ...ON, ...OWN }, sources).warnings, []);
 });
+
+test('the URL of an embeddings call is taken for its base', () => {
+  const azure = 'https://own.test/openai/deployments';
+  const bases = {
+    [`${azure}/memory/embeddings?api-version=1`]: `${azure}/memory?api-version=1`,
+    [`${azure}/embeddings/embeddings?api-version=1`]: `${azure}/embeddings?api-version=1`,
+    [`${azure}/embeddings?api-version=1`]: `${azure}/embeddings?api-version=1`,
+    'https://own.test/v1beta/openai/embeddings/': 'https://own.test/v1beta/openai',
+    'https://own.test/embeddings': 'https://own.test',
+    'http://embeddings': 'http://embeddings',
+  };
+  for (const [pasted, base] of Object.entries(bases)) {
+    assert.equal(serverOf({ FASTPACA_EMBEDDING_URL: pasted }), `${base} null`);
+  }
+});
