@@ -21,7 +21,7 @@ export type { RestoredPage, StoredPage } from './images/copies.ts';
 export type { NewImage } from './images/writer.ts';
 export type { LossKeeper } from './repair/loss-keeper.ts';
 export { parseDatabase, postgresVariables } from './connections/database-url.ts';
-export { ArchiveSetupError, errorText, isBlocked, publicText } from './postgres.ts';
+export { ArchiveSetupError, errorText, isBlocked, isStatementError, isTimeout, publicText } from './postgres.ts';
 export { storable } from './facts/storable-text.ts';
 export { archivedIds } from './repair/surplus.ts';
 export type { SurplusNode } from './repair/surplus-rows.ts';

@@ -51,7 +51,7 @@ const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly reme
   vectors: {
     unit: 'message',
     remedy:
-      'Check pgvector and FASTPACA_EMBEDDING_*. Recall finds messages by their words meanwhile.',
+      "Check pgvector, the rights of the archive's role, and FASTPACA_EMBEDDING_*. Recall finds messages by their words meanwhile.",
   },
 };
 

@@ -3,6 +3,7 @@ import type { EmbeddingSettings } from '../../config/upstream-settings.ts';
 import { openUpstream } from '../echo/echo-upstream.ts';
 import { CALL_MS_MAX, Embedder, type EmbedderOptions } from './embedder.ts';
 import { Questions } from './questions.ts';
+import { RecallHealth } from './recall-health.ts';
 import { TurnWindows, type TurnWindowsOptions } from './turn-windows.ts';
 import { VectorJob, type VectorJobOptions } from './vector-job.ts';
 
@@ -23,11 +24,14 @@ export async function loadMeaning({ model, ...server }: EmbeddingSettings) {
   const upstream = await openUpstream({ ...server, timeoutMs: CALL_MS_MAX });
   return (parts: Parts): RecallByMeaning => {
     const embedder = new Embedder({ ...parts, upstream, model });
-    const questions = new Questions({ ...parts, embedder });
+    const health = new RecallHealth(parts.logger);
+    const questions = new Questions({ ...parts, embedder, health });
+    const vectorJob = new VectorJob({ ...parts, embedder });
+    vectorJob.job.addParts(health.job);
     return {
       questions,
       windows: new TurnWindows({ ...parts, questions }),
-      vectorJob: new VectorJob({ ...parts, embedder }),
+      vectorJob,
       close: () => upstream.close(),
     };
   };

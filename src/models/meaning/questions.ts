@@ -8,6 +8,7 @@ import type { AskedScope } from '../../search/index.ts';
 import type { Ledger } from '../ledger-record.ts';
 import type { Embedder } from './embedder.ts';
 import { ledgerOf } from './may-embed.ts';
+import type { RecallHealth, RecallStep } from './recall-health.ts';
 
 /** For the model and Postgres together. */
 export const QUESTION_MS = 1000;
@@ -16,6 +17,7 @@ interface Options {
   readonly embedder: Pick<Embedder, 'model' | 'embed'>;
   readonly vectors: Pick<ArchiveVectors, 'isPrepared' | 'nearest'>;
   readonly apps: Pick<Apps, 'of'>;
+  readonly health: RecallHealth;
 }
 
 export class Questions {
@@ -39,16 +41,27 @@ export class Questions {
   }
 
   async #compare(question: string, scope: VectorScope, ledger: Ledger) {
-    const { embedder, vectors } = this.#options;
+    const { embedder, vectors, health } = this.#options;
     const deadline = performance.now() + QUESTION_MS;
     const signal = AbortSignal.timeout(QUESTION_MS);
-    const inTime = <T>(work: Promise<T>): Promise<T | null> =>
-      within(deadline - performance.now(), work, null).catch(() => null);
+    const inTime = async <T>(step: RecallStep, work: Promise<T>): Promise<T | null> => {
+      try {
+        const result = await within(deadline - performance.now(), work, null);
+        if (result === null) health.timedOut(step);
+        return result;
+      } catch (error) {
+        if (signal.aborted) health.timedOut(step);
+        else health.failed(step, error);
+        return null;
+      }
+    };
 
-    const [vector] = (await inTime(embedder.embed([question], { ledger, signal }))) ?? [];
+    const [vector] = (await inTime('model', embedder.embed([question], { ledger, signal }))) ?? [];
     if (!vector) return withoutMeaning('model');
-    const near = await inTime(vectors.nearest({ ...scope, model: embedder.model, vector }, signal));
+    const query = { ...scope, model: embedder.model, vector };
+    const near = await inTime('archive', vectors.nearest(query, signal));
     if (near === null) return withoutMeaning('archive');
+    health.succeeded();
     if (near.length === 0) return withoutMeaning('noVectors');
     return { near, fields: { meaning: true } } as const;
   }
