@@ -18,11 +18,30 @@ const HAS_TABLES = TABLES.map((table) => `'${table}'::regclass IS NOT NULL`).joi
 export const isCurrent = (row: string): string =>
   `${row}.replaced_at_version IS NULL AND ${row}.role IS DISTINCT FROM ''`;
 
-/** `extension`: the schema of pgvector, which need not be in the search_path. */
+export interface FoundSchema {
+  /** The schema of pgvector, which need not be in the search_path. */
+  readonly extension: string | null;
+  /** The statement that lets this role use that schema. Null if it needs none. */
+  readonly missingGrant: string | null;
+  readonly hasTables: boolean;
+}
+
 export const FIND_SCHEMA = `
 SELECT (SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'vector') AS extension,
+  (SELECT format('GRANT USAGE ON SCHEMA %s TO %I', extnamespace::regnamespace, current_user) FROM pg_extension
+    WHERE extname = 'vector' AND NOT has_schema_privilege(extnamespace, 'USAGE')) AS "missingGrant",
   EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('messages') AND tgname = 'outdate_vectors')
     AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('message_vectors') AND attname = 'embedding') AS "hasTables"`;
+
+/** In the archive's own schema, pgvector would keep a plain role from restoring a dump. */
+export const CREATE_EXTENSION = `
+DO $$ BEGIN
+  IF has_schema_privilege(to_regnamespace('public'), 'CREATE') THEN
+    CREATE EXTENSION IF NOT EXISTS vector SCHEMA public;
+  ELSE
+    CREATE EXTENSION IF NOT EXISTS vector;
+  END IF;
+END $$`;
 
 const tables = (extension: string): string => `
 CREATE TABLE message_vectors (

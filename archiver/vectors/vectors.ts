@@ -6,7 +6,13 @@ import type { PostgresWriters } from '../proved-client.ts';
 import { Semaphore } from '../semaphore.ts';
 import { nearestVectors, type NearestQuery, type NearVector } from './nearest.ts';
 import { VectorQueue } from './queue.ts';
-import { createTables, FIND_SCHEMA, LOCK_SOURCES } from './schema.ts';
+import {
+  CREATE_EXTENSION,
+  createTables,
+  FIND_SCHEMA,
+  LOCK_SOURCES,
+  type FoundSchema,
+} from './schema.ts';
 
 const NO_EXTENSION =
   "the archive lacks pgvector: install it, and run CREATE EXTENSION vector in the archive's database as a superuser";
@@ -71,15 +77,20 @@ export class ArchiveVectors {
   }
 }
 
-async function findSchema(client: Queryable) {
-  const found = await client.query<{ extension: string | null; hasTables: boolean }>(FIND_SCHEMA);
-  return found.rows[0] ?? { extension: null, hasTables: false };
+/** Throws if the role cannot use pgvector. It could still store vectors, but never compare them. */
+async function findSchema(client: Queryable): Promise<FoundSchema> {
+  const [found] = (await client.query<FoundSchema>(FIND_SCHEMA)).rows;
+  if (found?.missingGrant) {
+    const problem = "the archive's role may not use the schema of pgvector";
+    throw new ArchiveSetupError(`${problem}: run ${found.missingGrant} as a superuser`);
+  }
+  return found ?? { extension: null, missingGrant: null, hasTables: false };
 }
 
 async function create(client: Queryable): Promise<string> {
   // Nodes that start together take turns, without holding up a flush.
   await client.query('LOCK fastpaca_migrations IN EXCLUSIVE MODE');
-  await client.query('CREATE EXTENSION IF NOT EXISTS vector').catch((error: unknown) => {
+  await client.query(CREATE_EXTENSION).catch((error: unknown) => {
     if (!isStatementError(error)) throw error;
     throw new ArchiveSetupError(`${NO_EXTENSION}. Postgres says: ${errorText(error)}`);
   });

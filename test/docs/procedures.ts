@@ -11,6 +11,13 @@ export function blocksOf(heading: string, page = 'archive-recovery'): string[] {
   return [...section.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = '']) => block);
 }
 
+/** The first code span of a page's prose that has this beginning. */
+export function spanOf(beginning: string, page = 'archive-recovery'): string {
+  const text = readFileSync(join(ROOT, `docs/${page}.md`), 'utf8');
+  const [, span] = new RegExp(`\`(${beginning}[^\`]*)\``).exec(text) ?? [];
+  return span ?? assert.fail(`docs/${page}.md lacks ${beginning}`);
+}
+
 /** Runs a block in a shell with default options. Answers yes where a command asks. */
 export async function attempt(block: string | undefined, env: Record<string, string>) {
   const variables = Object.entries(env).map(([name, value]) => `${name}='${value}'`);
