@@ -90,6 +90,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'contexts/windows/window-cluster',
       'docs/archive-recovery',
       'docs/guides',
+      'docs/remember',
       'docs/worker',
       'gateway/apps/daily-limit',
       'gateway/apps/late-write',
