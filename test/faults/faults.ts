@@ -526,6 +526,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/catalog/changes/sharing.test.ts',
     test: 'a barrier serves no page that was asked for after it began',
   },
+  'embed-despite-own-upstream': {
+    source: 'src/models/meaning/may-embed.ts',
+    from: "labels.app?.follows.includes('upstream') === true",
+    to: 'false',
+    file: 'test/models/meaning/may-embed.test.ts',
+    test: 'a chat that went to its own upstream is not embedded by a node whose file lacks that',
+  },
   'renew-for-milliseconds': {
     source: 'src/jobs/expiry.ts',
     from: 'ttlSeconds * 1000',
