@@ -100,6 +100,9 @@ embedding:
   key: ""
   existingSecret: ""
   existingSecretKey: embedding-key
+  # Texts before each question and each passage, such as "query: " and "passage: " for E5.
+  queryPrefix: ""
+  passagePrefix: ""
 
 # Settings of applications, as in FASTPACA_APPS_FILE: docs/gateway/apps.md. Such as {support: {ttl_seconds: 2592000}}.
 # The first entry restarts the members; later changes do not. The variable of a key_env comes from configSecrets.

@@ -18,6 +18,8 @@ export interface WaitingMessage {
   readonly ticket: string;
   /** False if it has vectors of this model, or its context is deleted. */
   readonly isNeeded: boolean;
+  /** It was archived before the model was set. */
+  readonly isOld: boolean;
 }
 
 export interface EmbeddedMessage extends WaitingMessage {
@@ -28,10 +30,22 @@ export interface EmbeddedMessage extends WaitingMessage {
 /** Flushes and erasures lock rows in other orders. This ends a deadlock before Postgres picks one of them. */
 const GIVE_WAY = `SET LOCAL lock_timeout = '200ms'`;
 
+/**
+ * The ticket of an old message is a UUID of version 8, and the triggers make version 4. Unlike a
+ * column, that mark needs no change of the tables, which only their owner could make.
+ */
+const OLD_TICKET = `overlay(gen_random_uuid()::text PLACING '8' FROM 15)::uuid`;
+const IS_OLD = `substr(ticket::text, 15, 1) = '8'`;
+
 const STATE = `SELECT model AS name, dimensions, context_id IS NULL AS "isListed" FROM fastpaca_embedding`;
 const COUNT = 'SELECT count(*)::float8 AS count FROM fastpaca_unembedded';
 
+/** Messages that still wait for another model are old to this one. */
 const BEGIN_LISTING = `
+WITH marked AS (
+  UPDATE fastpaca_unembedded SET ticket = ${OLD_TICKET}
+  WHERE NOT ${IS_OLD} AND EXISTS (SELECT FROM fastpaca_embedding WHERE model <> $1)
+)
 INSERT INTO fastpaca_embedding (model, dimensions) VALUES ($1, $2)
 ON CONFLICT (only_row) DO UPDATE SET model = $1, dimensions = $2, context_id = DEFAULT, seq = DEFAULT`;
 
@@ -43,8 +57,8 @@ WITH page AS (
     WHERE (context_id, seq) > (place.context_id, place.seq)
     ORDER BY context_id, seq LIMIT ${LISTED_MESSAGES} FOR KEY SHARE) AS m
 ), listed AS (
-  INSERT INTO fastpaca_unembedded (context_id, seq, priority)
-  SELECT context_id, seq, inserted_at FROM page WHERE is_current ON CONFLICT DO NOTHING
+  INSERT INTO fastpaca_unembedded (context_id, seq, priority, ticket)
+  SELECT context_id, seq, inserted_at, ${OLD_TICKET} FROM page WHERE is_current ON CONFLICT DO NOTHING
 )
 UPDATE fastpaca_embedding
 SET (context_id, seq) = (SELECT context_id, seq FROM page ORDER BY context_id DESC, seq DESC LIMIT 1)
@@ -56,7 +70,7 @@ const LOCKED_MESSAGE = `LATERAL (
   WHERE context_id = u.context_id AND seq = u.seq FOR SHARE SKIP LOCKED) AS m`;
 
 const NEXT = `
-SELECT u.context_id AS context, u.seq::float8 AS seq, u.ticket,
+SELECT u.context_id AS context, u.seq::float8 AS seq, u.ticket, ${IS_OLD} AS "isOld",
   m.is_current AND (SELECT status = 'active' FROM contexts WHERE id = u.context_id) AND NOT EXISTS (
     SELECT FROM message_vectors WHERE (context_id, seq, model, dimensions) = (u.context_id, u.seq, $1, $2) OFFSET 0) AS "isNeeded"
 FROM (SELECT * FROM fastpaca_unembedded ORDER BY priority DESC LIMIT $3) AS u, ${LOCKED_MESSAGE}`;
@@ -103,6 +117,11 @@ export class VectorQueue {
 
   async count(): Promise<number> {
     return (await this.#reads.query<{ count: number }>(COUNT)).rows[0]?.count ?? 0;
+  }
+
+  async countOld(): Promise<number> {
+    const { rows } = await this.#reads.query<{ count: number }>(`${COUNT} WHERE ${IS_OLD}`);
+    return rows[0]?.count ?? 0;
   }
 
   async beginListing({ name, dimensions }: VectorModel): Promise<void> {

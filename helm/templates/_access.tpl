@@ -52,6 +52,12 @@ FASTPACA_EMBEDDING_MODEL: {{ . | quote }}
 {{- with (.Values.embedding | default dict).url }}
 FASTPACA_EMBEDDING_URL: {{ . | quote }}
 {{- end }}
+{{- with (.Values.embedding | default dict).queryPrefix }}
+FASTPACA_EMBEDDING_QUERY_PREFIX: {{ . | quote }}
+{{- end }}
+{{- with (.Values.embedding | default dict).passagePrefix }}
+FASTPACA_EMBEDDING_PASSAGE_PREFIX: {{ . | quote }}
+{{- end }}
 {{- end }}
 
 {{- define "fastpaca.isOpen" -}}

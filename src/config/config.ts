@@ -128,6 +128,8 @@ export const VARIABLES = {
   FASTPACA_EMBEDDING_MODEL: { defaultText: '', meaning: 'Model with which recall finds by meaning. It gets the texts of all messages, and needs an archive with pgvector. Unset: recall matches words.' },
   FASTPACA_EMBEDDING_URL: { defaultText: '', meaning: "Base URL of that model's server, with OpenAI's API. Unset: FASTPACA_UPSTREAM_URL.", isSecret: true },
   FASTPACA_EMBEDDING_KEY: { defaultText: '', meaning: "Key of that server. Unset: FASTPACA_UPSTREAM_KEY, but only for the upstream's URL.", isSecret: true, refuseEmpty: true },
+  FASTPACA_EMBEDDING_QUERY_PREFIX: { defaultText: '', meaning: 'Text before each question. Spaces at the end count.' },
+  FASTPACA_EMBEDDING_PASSAGE_PREFIX: { defaultText: '', meaning: 'Text before each passage, likewise.' },
 } as const satisfies Readonly<Record<string, Variable>>;
 
 type VariableName = keyof typeof VARIABLES;
@@ -328,8 +330,9 @@ function embeddingConfig(from: Reader): EmbeddingSettings | null {
   if (!hasOwnUrl && upstream === null) throw missing(EMBEDDING_SETTINGS.url, 'FASTPACA_EMBEDDING_MODEL');
   const names = { ...EMBEDDING_SETTINGS, ...(!hasOwnUrl && { url: UPSTREAM_SETTINGS.openai.url }) };
   const { url, key } = endpoint(from, names) as Endpoint;
-  if (key !== null || url !== upstream?.url) return Object.freeze({ model, url, key, names });
-  return Object.freeze({ model, ...upstream, names: UPSTREAM_SETTINGS.openai });
+  const prefixes = Object.freeze({ query: from.verbatim('FASTPACA_EMBEDDING_QUERY_PREFIX'), passage: from.verbatim('FASTPACA_EMBEDDING_PASSAGE_PREFIX') });
+  if (key !== null || url !== upstream?.url) return Object.freeze({ model, prefixes, url, key, names });
+  return Object.freeze({ model, prefixes, ...upstream, names: UPSTREAM_SETTINGS.openai });
 }
 
 function endpoint(from: Reader, names: Record<'url' | 'key', VariableName>): Endpoint | null {
@@ -421,6 +424,13 @@ class Reader {
   given(name: VariableName): string | null {
     const value = this.#env[name]?.trim();
     return value === undefined || value === '' ? null : value;
+  }
+
+  /** With its spaces; '' if unset. */
+  verbatim(name: VariableName): string {
+    const value = this.#env[name] ?? '';
+    if (QUOTED.test(value)) throw this.bad(name, 'a text without quotes around it, which docker run --env-file keeps');
+    return value;
   }
 
   text(name: VariableName): string {

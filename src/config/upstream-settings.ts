@@ -32,6 +32,8 @@ export interface ApiEndpoint extends Endpoint {
 
 export interface EmbeddingSettings extends Endpoint {
   readonly model: string;
+  /** Texts that precede each question and each passage. */
+  readonly prefixes: Readonly<{ query: string; passage: string }>;
   /** The settings that have given the URL and the key. */
   readonly names: SettingNames;
 }

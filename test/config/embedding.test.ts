@@ -53,3 +53,15 @@ test('the URL of an embeddings call is taken for its base', () => {
     assert.equal(serverOf({ FASTPACA_EMBEDDING_URL: pasted }), `${base} null`);
   }
 });
+
+test('prefixes are empty by default, and keep their spaces', () => {
+  const prefixesOf = (env: object) => loadConfig({ ...ON, ...OWN, ...env }).embedding?.prefixes;
+  const ofE5 = { FASTPACA_EMBEDDING_MODEL: 'e5-small-v2' };
+  assert.deepEqual(prefixesOf(ofE5), { query: '', passage: '' });
+  const given = {
+    FASTPACA_EMBEDDING_QUERY_PREFIX: 'q: ',
+    FASTPACA_EMBEDDING_PASSAGE_PREFIX: 'p:\n',
+  };
+  assert.deepEqual(prefixesOf(given), { query: 'q: ', passage: 'p:\n' });
+  assert.throws(() => prefixesOf({ FASTPACA_EMBEDDING_QUERY_PREFIX: '"q: "' }), /without quotes/);
+});

@@ -2,21 +2,19 @@
  * Client of OpenAI's POST /embeddings. It sends only `model` and `input`: vLLM refuses `dimensions`
  * for most models, and every server answers with numbers by default.
  */
+import { randomInt } from 'node:crypto';
 import { isObject, type JsonObject } from '../../base/json.ts';
+import type { EmbeddingSettings } from '../../config/upstream-settings.ts';
 import { CallMeter, completed, refused, withInputTokens, type MeterParts } from '../call-meter.ts';
 import { recordInLedger, type Ledger, type LedgerParts } from '../ledger-record.ts';
 import { UpstreamError, type Upstream } from '../upstream.ts';
+import { SHORTER_LENGTHS, type Outcome } from './call-planner.ts';
 
 export const CALL_MS_MAX = 30_000;
-/** A text that every model takes. Its call tells a refused text from a server that refuses all. */
-const CONTROL_TEXT = 'Hello.';
-/** The lengths at which a refused text is tried again. Small models take 128 to 512 tokens. */
-const SHORTER_LENGTHS = [400, 200, 100];
-/**
- * Statuses that one text can cause. llama.cpp refuses a long one with 500, and a firewall with 403.
- * 0 is no answer, as when a call is too large for a slow server.
- */
-const STATUSES_OF_TEXTS = [0, 200, 400, 403, 413, 422, 500];
+/** Statuses that one text can cause. A firewall refuses with 403. */
+const REFUSALS = [400, 403, 413, 422];
+/** The same, but also of passing faults. llama.cpp refuses a long text with 500. */
+const UNCLEAR_STATUSES = [200, 500];
 /** The bound of pgvector. */
 const DIMENSIONS_MAX = 16_000;
 
@@ -26,6 +24,7 @@ export type Vector = readonly number[];
 export interface EmbedderOptions extends MeterParts, LedgerParts {
   readonly upstream: Upstream;
   readonly model: string;
+  readonly prefixes: EmbeddingSettings['prefixes'];
 }
 
 interface Sending {
@@ -35,56 +34,57 @@ interface Sending {
 
 /** All methods throw UpstreamError. */
 export class Embedder {
+  /** The name under which vectors are stored. Without a passage prefix, it is the model's own. */
   readonly model: string;
-  /** Of the last answer. 0 before the first one, and after a failure. */
+  /** Of the last answer. 0 before the first one. */
   dimensions = 0;
+  /** False before the first answer, and from a failure until the next answer. */
+  isAnswering = false;
   readonly #options: EmbedderOptions;
+  readonly #questions = new Set<Promise<unknown>>();
 
   constructor(options: EmbedderOptions) {
+    const { model, prefixes } = options;
     this.#options = options;
-    this.model = options.model;
+    this.model = prefixes.passage === '' ? model : `${model} ${JSON.stringify(prefixes.passage)}`;
   }
 
+  /** Sends a text that every model takes. After the first, a cache in between cannot know it. */
   async check(signal: AbortSignal): Promise<void> {
-    await this.#call([CONTROL_TEXT], { ledger: { tenant: '' }, signal });
+    const text = this.dimensions === 0 ? 'Hello.' : `Hello ${randomInt(2 ** 32)}.`;
+    await this.embedPassages([text], { ledger: { tenant: '' }, signal });
   }
 
-  /** Null for a text that the server refuses at every length. */
-  async embed(texts: readonly string[], sending: Sending): Promise<(Vector | null)[]> {
-    const vectors = await this.#attempt(texts, sending);
-    if (vectors !== null) return vectors;
-    await this.check(sending.signal);
-    return this.#embedRefused(texts, sending);
+  /** Embeds questions, and shortens them if the server refuses them. */
+  async embed(questions: readonly string[], sending: Sending): Promise<(Vector | null)[]> {
+    const call = this.#ask(questions, sending);
+    this.#questions.add(call);
+    return call.finally(() => this.#questions.delete(call));
   }
 
-  async #embedRefused(texts: readonly string[], sending: Sending): Promise<(Vector | null)[]> {
-    if (texts.length === 1) return [await this.#embedShorter(texts[0] ?? '', sending)];
-    const vectors: (Vector | null)[] = [];
-    const middle = texts.length >> 1;
-    for (const half of [texts.slice(0, middle), texts.slice(middle)]) {
-      const own = (await this.#attempt(half, sending)) ?? (await this.#embedRefused(half, sending));
-      vectors.push(...own);
-    }
-    return vectors;
+  /** Waits only for the questions that are under way now, so later ones cannot stop the backlog. */
+  async afterQuestions(): Promise<void> {
+    await Promise.allSettled(this.#questions);
   }
 
-  async #embedShorter(text: string, sending: Sending): Promise<Vector | null> {
-    for (const length of [text.length, ...SHORTER_LENGTHS]) {
-      const [vector] = (await this.#attempt([text.trim().slice(0, length)], sending)) ?? [];
-      if (vector !== undefined) return vector;
-    }
-    await this.check(sending.signal);
-    return null;
+  /** Makes one call, in which equal texts are sent once. */
+  async embedPassages(texts: readonly string[], sending: Sending): Promise<(Vector | null)[]> {
+    const distinct = [...new Set(texts)];
+    const input = distinct.map((text) => this.#options.prefixes.passage + text);
+    const vectors = await this.#call(input, sending);
+    return texts.map((text) => vectors[distinct.indexOf(text)] ?? null);
   }
 
-  /** Null if the failure may be due to the texts. */
-  async #attempt(texts: readonly string[], sending: Sending): Promise<Vector[] | null> {
+  async #ask(questions: readonly string[], sending: Sending): Promise<Vector[]> {
+    const input = questions.map((text) => this.#options.prefixes.query + text);
     try {
-      return await this.#call(texts, sending);
+      return await this.#call(input, sending);
     } catch (error) {
-      if (!(error instanceof UpstreamError) || sending.signal.aborted) throw error;
-      if (STATUSES_OF_TEXTS.includes(error.status)) return null;
-      throw error;
+      const length = SHORTER_LENGTHS.find((max) => questions.some((text) => text.length > max));
+      const outcome = error instanceof UpstreamError ? outcomeOf(error) : null;
+      if (length === undefined || (outcome !== 'refused' && outcome !== 'unclear')) throw error;
+      const shorter = questions.map((text) => shortened(text, length));
+      return this.#ask(shorter, sending);
     }
   }
 
@@ -95,7 +95,8 @@ export class Embedder {
     const body = { model, input: texts.map((text) => text.toWellFormed()) };
     const bounded = AbortSignal.any([signal, AbortSignal.timeout(CALL_MS_MAX)]);
     const response = await upstream.call('/embeddings', body, bounded).catch((error) => {
-      this.dimensions = 0;
+      // A check after a rate limit would only use up the next request.
+      if (error.status !== 429) this.isAnswering = false;
       void recordInLedger(this.#options, { ledger, meter, outcome: refused(error) });
       // To an operator, the upstream is the server of the chats.
       error.message = error.message.replace(/^the upstream/, 'the embedding server');
@@ -104,25 +105,41 @@ export class Embedder {
     const outcome = completed(withInputTokens(response));
     void recordInLedger(this.#options, { ledger, meter, outcome });
     const vectors = vectorsIn(response, texts.length);
-    this.dimensions = vectors?.[0]?.length ?? 0;
+    this.dimensions = vectors?.[0]?.length ?? this.dimensions;
+    this.isAnswering = vectors !== null;
     if (vectors !== null) return vectors;
     const advice = `check that FASTPACA_EMBEDDING_MODEL is an embedding model of ${upstream.names.url}`;
     const message = `the embedding server answered without a vector for each text: ${advice}`;
-    throw new UpstreamError(message, { status: 200 });
+    throw new UpstreamError(message, { status: 200, mayHaveWorked: true });
   }
 }
 
-/** In the order of the texts. Null unless each has a valid one. */
+export function shortened(text: string, length: number): string {
+  return text.trim().slice(0, length);
+}
+
+export function outcomeOf({ status, refusal, mayHaveWorked }: UpstreamError): Outcome {
+  if (mayHaveWorked) return status === 200 ? 'garbled' : 'lost';
+  if (refusal.kind === 'crowded') return 'down';
+  // OpenAI refuses a call above the quota with 429.
+  if (refusal.kind === 'tooLong' || REFUSALS.includes(status)) return 'refused';
+  if (status === 429) return 'limited';
+  return UNCLEAR_STATUSES.includes(status) ? 'unclear' : 'down';
+}
+
+/** In the order of the texts. Null unless each has exactly one, which is valid. */
 function vectorsIn({ data }: JsonObject, count: number): Vector[] | null {
-  const items = Array.isArray(data) ? data.filter(isObject) : [];
+  if (!Array.isArray(data) || data.length !== count || !data.every(isObject)) return null;
+  const hasIndexes = data.some(({ index }) => index !== undefined && index !== null);
   // Gemini leaves out an index of 0.
-  const indexOf = (item: JsonObject): number => Number(item['index'] ?? 0);
-  const vectors = items
-    .toSorted((a, b) => indexOf(a) - indexOf(b))
-    .map(({ embedding }) => unitVector(embedding))
+  const byIndex = new Map(
+    data.map((item, i) => [hasIndexes ? Number(item['index'] ?? 0) : i, item]),
+  );
+  const vectors = data
+    .map((_, i) => unitVector(byIndex.get(i)?.['embedding']))
     .filter((vector) => vector !== null);
   const isUniform = vectors.every(({ length }) => length === vectors[0]?.length);
-  return items.length === count && vectors.length === count && isUniform ? vectors : null;
+  return vectors.length === count && isUniform ? vectors : null;
 }
 
 /** Rounded, which shortens its text. Postgres also refuses a number that is too small for a real. */

@@ -17,13 +17,13 @@ export interface RecallByMeaning {
 
 type Parts = Omit<
   EmbedderOptions & TurnWindowsOptions & VectorJobOptions,
-  'upstream' | 'model' | 'embedder' | 'questions'
+  'upstream' | 'model' | 'prefixes' | 'embedder' | 'questions'
 >;
 
-export async function loadMeaning({ model, ...server }: EmbeddingSettings) {
+export async function loadMeaning({ model, prefixes, ...server }: EmbeddingSettings) {
   const upstream = await openUpstream({ ...server, timeoutMs: CALL_MS_MAX });
   return (parts: Parts): RecallByMeaning => {
-    const embedder = new Embedder({ ...parts, upstream, model });
+    const embedder = new Embedder({ ...parts, upstream, model, prefixes });
     const health = new RecallHealth(parts.logger);
     const questions = new Questions({ ...parts, embedder, health });
     const vectorJob = new VectorJob({ ...parts, embedder });

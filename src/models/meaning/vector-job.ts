@@ -9,14 +9,8 @@ import { backoffMs } from '../../base/backoff.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { Job, type JobLog } from '../../base/job.ts';
 import { UpstreamError } from '../upstream.ts';
-import type { Embedder } from './embedder.ts';
-import {
-  batchesOf,
-  textsOf,
-  type Batch,
-  type TextParts,
-  type WaitingText,
-} from './waiting-texts.ts';
+import { BacklogSender, type SenderOptions } from './backlog-sender.ts';
+import { textsOf, type TextParts, type WaitingText } from './waiting-texts.ts';
 
 /** The leader of this group embeds. */
 const WORKING_GROUP = 0;
@@ -24,12 +18,13 @@ const IDLE_MS = 1000;
 const RETRY = { firstMs: 1000, msMax: 15_000 };
 const ROUND_MESSAGES = 256;
 const READS_AT_ONCE = 4;
-const CALLS_AT_ONCE = 4;
+/** After this time a round begins no call, so newer messages get ahead on a slow server. */
+const ROUND_MS = 3000;
 /** A count reads the whole backlog, so one of a million is counted every 10 s. */
 const RECOUNT_MS_PER_MESSAGE = 0.01;
 
 export interface VectorJobOptions extends TextParts {
-  readonly embedder: Embedder;
+  readonly embedder: SenderOptions['embedder'];
   readonly vectors: ArchiveVectors;
   readonly leads: (group: number) => boolean;
   readonly logger: JobLog;
@@ -40,13 +35,14 @@ export class VectorJob {
   /** Archived messages that wait for their vectors. Null while that is not known. */
   backlog: number | null = null;
   readonly #options: VectorJobOptions;
-  /** Writes of vectors that are paid for. No text is embedded until the failed ones have succeeded. */
-  readonly #unstored = new Set<() => Promise<void>>();
+  readonly #sender: BacklogSender;
+  #hasLoggedOld = false;
   #countAt = 0;
 
   constructor(options: VectorJobOptions) {
     this.#options = options;
     this.job = new Job('vectors', options.logger);
+    this.#sender = new BacklogSender({ ...options, queue: options.vectors.queue, job: this.job });
   }
 
   start(): void {
@@ -59,8 +55,9 @@ export class VectorJob {
           this.job.resumed();
         } catch (error) {
           this.#report(error);
-          const askedMs = error instanceof UpstreamError ? error.retryAfterMs : 0;
-          waitMs = Math.max(askedMs, backoffMs(++failures, RETRY, Math.random()));
+          waitMs = this.#sender.pauseMs;
+          if (error instanceof UpstreamError) continue;
+          waitMs = Math.max(waitMs, backoffMs(++failures, RETRY, Math.random()));
         }
       }
     });
@@ -78,10 +75,10 @@ export class VectorJob {
 
   /** True if more work is waiting. */
   async #round(): Promise<boolean> {
-    const { vectors, embedder, leads } = this.#options;
+    const { vectors, embedder } = this.#options;
     const { queue } = vectors;
     if (!(await this.#prepare())) return false;
-    const isWorker = leads(WORKING_GROUP) && vectors.mayWrite;
+    const isWorker = this.#isWorker();
     const state = await queue.state();
     const isOfModel = state?.name === embedder.model;
     const dimensions = embedder.dimensions || (isOfModel ? state.dimensions : 0);
@@ -92,16 +89,37 @@ export class VectorJob {
     if (isWorker && !isCurrent) await queue.beginListing(model);
     if (isWorker && !isListed) await queue.listMore();
     await this.#count(isOfModel && state.isListed);
-    if (embedder.dimensions === 0) await embedder.check(this.job.signal);
+    const hasWork = isWorker && this.backlog !== 0;
+    // The backlog's own calls show whether a failed server is back.
+    const needsCheck = embedder.dimensions === 0 || (!embedder.isAnswering && !hasWork);
+    if (needsCheck) await this.#sender.check();
     if (embedder.dimensions !== dimensions) return true;
-    if (!isWorker || this.backlog === 0) {
-      this.#unstored.clear();
+    if (!hasWork) {
+      this.#sender.forget();
       return false;
     }
-    for (const write of this.#unstored) await this.#store(write);
+    if (!isListed) {
+      this.#hasLoggedOld = false;
+      return true;
+    }
+    await this.#logOld();
     const waiting = await queue.next(model, ROUND_MESSAGES);
-    await this.#embedAll(waiting, model);
-    return !isListed || waiting.length === ROUND_MESSAGES;
+    const isDone = await this.#embedAll(waiting, model);
+    return !isDone || waiting.length === ROUND_MESSAGES;
+  }
+
+  #isWorker(): boolean {
+    return this.#options.leads(WORKING_GROUP) && this.#options.vectors.mayWrite;
+  }
+
+  async #logOld(): Promise<void> {
+    if (this.#hasLoggedOld) return;
+    const { vectors, embedder, logger } = this.#options;
+    const messages = await vectors.queue.countOld();
+    this.#hasLoggedOld = true;
+    if (messages === 0) return;
+    const fields = { type: 'embedding_backlog', messages, model: embedder.model };
+    logger.warn(fields, 'embedding earlier messages, which count towards no daily limit');
   }
 
   async #prepare(): Promise<boolean> {
@@ -114,26 +132,19 @@ export class VectorJob {
     }
   }
 
-  async #store(write: () => Promise<void>): Promise<void> {
-    this.#unstored.add(write);
-    await write();
-    this.#unstored.delete(write);
-    this.job.succeeded();
-  }
-
   async #count(isListed: boolean): Promise<void> {
     if (performance.now() < this.#countAt) return;
     const count = await this.#options.vectors.queue.count();
     // So the other nodes see the progress of the one that embeds.
     const hasAdvanced = count < this.job.backlog || count === 0;
-    if (hasAdvanced && this.#options.embedder.dimensions > 0) this.job.succeeded();
+    if (hasAdvanced && this.#options.embedder.isAnswering) this.job.succeeded();
     this.job.setBacklog(count);
     this.backlog = count > 0 || isListed ? count : null;
     this.#countAt = performance.now() + count * RECOUNT_MS_PER_MESSAGE;
   }
 
-  /** A context that cannot be read holds up no other. Throws the first error when all work has ended. */
-  async #embedAll(waiting: readonly WaitingMessage[], model: VectorModel): Promise<void> {
+  /** False if texts are left. A context that cannot be read holds up no other, and throws last. */
+  async #embedAll(waiting: readonly WaitingMessage[], model: VectorModel): Promise<boolean> {
     const { queue } = this.#options.vectors;
     const errors: unknown[] = [];
     const texts: WaitingText[] = [];
@@ -157,38 +168,12 @@ export class VectorJob {
       staying.has(one.ticket) ? [] : { ...one, vectors: [] },
     );
     if (empty.length > 0) await queue.finish(model, empty);
-    await this.#embedBatches(batchesOf(texts), model);
+    const endAt = performance.now() + ROUND_MS;
+    const mayGoOn = (): boolean => performance.now() < endAt && this.#isWorker();
+    const places = new Map(waiting.map(({ ticket }, place) => [ticket, place]));
+    texts.sort((a, b) => (places.get(a.ticket) ?? 0) - (places.get(b.ticket) ?? 0));
+    const isDone = await this.#sender.send(texts, model, mayGoOn);
     if (errors.length > 0) throw errors[0];
-  }
-
-  /** After an error no call begins, but those under way are paid for, and are stored. */
-  async #embedBatches(batches: readonly Batch[], model: VectorModel): Promise<void> {
-    const errors: unknown[] = [];
-    await inTurns(batches, CALLS_AT_ONCE, async (batch) => {
-      if (errors.length === 0) await this.#embed(batch, model).catch((error) => errors.push(error));
-    });
-    if (errors.length > 0) throw errors[0];
-  }
-
-  async #embed({ ledger, messages: read }: Batch, model: VectorModel): Promise<void> {
-    const { embedder, vectors, logger } = this.#options;
-    // A text may have been erased while earlier calls were under way.
-    const messages = await vectors.queue.unchanged(read);
-    if (messages.length === 0) return;
-    const texts = [...new Set(messages.flatMap(({ pieces }) => pieces.map(({ text }) => text)))];
-    const made = await embedder.embed(texts, { ledger, signal: this.job.signal });
-    const embedded = messages.map((message) => ({
-      ...message,
-      vectors: message.pieces.flatMap(({ hash, text }) => {
-        const vector = made[texts.indexOf(text)];
-        return vector ? { hash, vector } : [];
-      }),
-    }));
-    for (const { context, seq, ...message } of embedded) {
-      if (message.vectors.length === message.pieces.length) continue;
-      const fields = { type: 'embedding_refused', context_id: context, seq };
-      logger.warn(fields, 'the embedding model refuses a text, which recall finds by its words');
-    }
-    await this.#store(() => vectors.queue.finish(model, embedded));
+    return isDone;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Reads the texts of messages that wait for their vectors, and packs them into calls. They come from
- * the store, because Postgres lacks large texts, and may still have erased ones.
+ * Reads the texts of messages that wait for their vectors. They come from the store,
+ * because Postgres lacks large texts, and may still have erased ones.
  */
 import type { WaitingMessage } from '../../../archiver/index.ts';
 import { nullOn } from '../../base/errors.ts';
@@ -12,12 +12,6 @@ import type { ContextService } from '../../service/index.ts';
 import type { Ledger } from '../ledger-record.ts';
 import { ledgerOf } from './may-embed.ts';
 
-/**
- * Bounds of a call, unless one message has more. OpenAI takes 2,048 texts and 300,000 tokens, but a
- * question waits behind these on a small server.
- */
-const CALL = { textsMax: 64, lengthMax: 16_000 };
-
 export interface TextParts {
   readonly store: Pick<ContextService, 'reads' | 'typed' | 'scanner'>;
   readonly apps: Pick<Apps, 'of'>;
@@ -26,11 +20,6 @@ export interface TextParts {
 export interface WaitingText extends WaitingMessage {
   readonly ledger: Ledger;
   readonly pieces: readonly EmbeddedPiece[];
-}
-
-export interface Batch {
-  readonly ledger: Ledger;
-  readonly messages: WaitingText[];
 }
 
 const skipGone = nullOn('context_not_found', 'context_purged', 'context_lost');
@@ -62,28 +51,8 @@ export async function textsOf(
   const bySeq = Map.groupBy(found, ({ seq }) => seq);
   return messages.flatMap((message) => {
     const pieces = bySeq.get(message.seq);
-    return pieces === undefined ? [] : { ...message, ledger, pieces };
+    // An application's daily limit is compared with its bill, so the tenant pays for old messages.
+    const payer = message.isOld ? { tenant: ledger.tenant } : ledger;
+    return pieces === undefined ? [] : { ...message, ledger: payer, pieces };
   });
-}
-
-/** A call has whole messages of one bill. */
-export function batchesOf(messages: readonly WaitingText[]): Batch[] {
-  const batches: Batch[] = [];
-  for (const own of Map.groupBy(messages, ({ ledger }) => JSON.stringify(ledger)).values()) {
-    let batch: Batch | undefined;
-    for (const message of own) {
-      if (batch === undefined || !fits([...batch.messages, message])) {
-        batch = { ledger: message.ledger, messages: [] };
-        batches.push(batch);
-      }
-      batch.messages.push(message);
-    }
-  }
-  return batches;
-}
-
-function fits(messages: readonly WaitingText[]): boolean {
-  const all = messages.flatMap(({ pieces }) => pieces);
-  const length = all.reduce((sum, { text }) => sum + text.length, 0);
-  return all.length <= CALL.textsMax && length <= CALL.lengthMax;
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
 import { queryOnce } from '../../support/postgres/postgres.ts';
+import { until } from '../../support/processes.ts';
 import { ABOUT_DOG, PUPPY, SMALL_TALK, startPostgres, startSite } from './site.ts';
 
 const OFF = { FASTPACA_EMBEDDING_MODEL: '' };
@@ -32,7 +33,7 @@ async function untilAllAre(condition: string): Promise<void> {
 }
 
 test('without the setting, nothing is sent or created', async () => {
-  await say('old', [PUPPY, ...SMALL_TALK]);
+  await say('old', [PUPPY, ...SMALL_TALK], { metadata: { app: 'shop' } });
   await say('deleted', ['In the bin.']);
   await send('/contexts/deleted', 'DELETE');
   await site.archived('deleted');
@@ -61,6 +62,18 @@ test('earlier messages get their vectors, and those of a deleted context after i
   await send('/contexts/deleted/undelete', 'POST');
   await embedded('deleted');
   assert.deepEqual(await seqsWithVector('deleted'), [1]);
+});
+
+test("earlier messages are announced and billed, but not in their application's bill", async () => {
+  const tokens = async (filter: string) =>
+    (await send(`/costs${filter}`)).without_context.input_tokens;
+  // The stand-in counts 10 tokens for each text. The application pays only for its questions.
+  await until(
+    'the bill',
+    async () => (await tokens('')) - (await tokens('?metadata.app=shop')) >= 610,
+  );
+  assert.ok((await tokens('?metadata.app=shop')) <= 10 * model.timesGot(ABOUT_DOG));
+  assert.match(await site.cluster.node(0).logTail(), /embedding_backlog.*"messages":62/);
 });
 
 test('the vectors of two models are never compared', async () => {

@@ -164,7 +164,7 @@ test('a text that is erased while its call waits for others is not sent', async 
   for (const id of ids) await archived(id);
   const release = hold('Text of queued');
   releaseFirst();
-  await until('four calls', () => model.timesGot('Text of queued') === 4);
+  await until('the first call', () => model.timesGot('Text of queued') > 0);
   const waiting = ids.find((id) => model.timesGot(id) === 0) ?? assert.fail();
   await send(`/contexts/${waiting}/messages/1?erase=true`, 'DELETE');
   await archived(waiting);

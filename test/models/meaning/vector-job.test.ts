@@ -17,7 +17,8 @@ async function run(backlog: 0 | 1, fails: (step: Step, round: number) => boolean
   let waiting = [{ context: 'c', seq: 1, ticket: 't', isNeeded: true }].slice(0, backlog);
   async function take(step: Step): Promise<void> {
     states[step].push(vectorJob.job.report().state);
-    if (step === 'check' || step === 'embed') embedder.dimensions = fails(step, round) ? 0 : 1;
+    if (step === 'check' || step === 'embed') embedder.isAnswering = !fails(step, round);
+    if (embedder.isAnswering) embedder.dimensions = 1;
     if (step === 'prepare') vectors.isPrepared = !fails(step, round);
     if (fails(step, round)) throw new UpstreamError(`${step} failed`);
   }
@@ -25,11 +26,14 @@ async function run(backlog: 0 | 1, fails: (step: Step, round: number) => boolean
     model: 'small',
     dimensions: 0,
     check: () => take('check'),
-    embed: () => take('embed').then(() => [[1]]),
+    isAnswering: false,
+    afterQuestions: async () => undefined,
+    embedPassages: () => take('embed').then(() => [[1]]),
   };
   const queue = {
     state: async () => ({ name: 'small', dimensions: 1, isListed: true }),
     count: async () => waiting.length,
+    countOld: async () => 0,
     next: async () => waiting,
     unchanged: async (messages: unknown[]) => messages,
     finish: () => take('finish').then(() => (waiting = [])),
