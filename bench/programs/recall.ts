@@ -15,6 +15,8 @@ const options = startProgram('recall FILE', {
   window: toggle('measures windows with recall_tokens'),
   embeddings: optional(String, 'URL of a model server, for recall by meaning'),
   model: flag(String, 'all-MiniLM-L6-v2', 'its embedding model'),
+  'query-prefix': optional(String, 'text before each question'),
+  'passage-prefix': optional(String, 'text before each passage'),
   among: optional(whole, 'measures the time that vectors add, in an archive of so many messages'),
   dimensions: flag(whole, '384', 'of those vectors'),
   nodes: flag(whole, '1', 'nodes of the store'),
@@ -30,7 +32,11 @@ await (among === undefined ? measure() : measureAmong(samples, { among, dimensio
 async function measure(): Promise<void> {
   const archive =
     embeddings === undefined ? null : await startVectorArchive(options.model, embeddings);
-  const cluster = await ClusterProcesses.start(options.nodes, archive?.env);
+  const cluster = await ClusterProcesses.start(options.nodes, {
+    ...archive?.env,
+    FASTPACA_EMBEDDING_QUERY_PREFIX: options['query-prefix'] ?? '',
+    FASTPACA_EMBEDDING_PASSAGE_PREFIX: options['passage-prefix'] ?? '',
+  });
   try {
     const [ofHits, ofTimes] = options.window
       ? [measureEvidence, measureReads]
