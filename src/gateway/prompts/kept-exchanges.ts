@@ -3,8 +3,8 @@
  * contain the log's, in their order. It may add to them, and it may drop three things:
  *
  *   thinking                                 no summary has it
- *   the last words of a stopped answer       they never reached the program's page
- *   the passages around a question (RAG)     but only at once: a later cut may be a deletion
+ *   the last words of a stopped answer       they never reached its page, and may be all there is
+ *   the passages around a question (RAG)     of the newest two only: a later cut may be a deletion
  *
  *   log       P1+Q1  <think>…A1   P2+Q2  A2 (stopped)
  *   request      Q1          A1      Q2  its beginning    P3+Q3     has it all
@@ -28,8 +28,10 @@ import { hasResults, isAnswer, isQuestion } from './cut-request.ts';
 const SLACK = 16;
 /** The newest messages of the log that are compared. A history that has changed reads them at each call. */
 const COMPARED_MAX = 512;
-/** The characters of a stopped answer that the program must have kept, if it shows so many. */
-const BEGINNING_CHARS = 16;
+/** How much of a stopped answer may have been on its way at the stop: some 25 words, without spaces. */
+const IN_FLIGHT_CHARS = 120;
+/** The newest questions that may lose their passages. Two, since one request may have differed. */
+const RECENT_QUESTIONS = 2;
 const DIGEST_CHARS = 8;
 const ROLE = /^\w+: /;
 
@@ -74,7 +76,10 @@ function keepsUnsettled(sent: readonly Exchange[], stored: readonly Exchange[]):
   const [first] = since;
   if (first === undefined || since.length > sent.length) return false;
   if (settledIn(first) !== digestOf(sent.slice(0, -since.length))) return false;
-  return keepsAll(sent.slice(-since.length), since, keepsWithoutPassages);
+  const recent = since.slice(-RECENT_QUESTIONS);
+  return keepsAll(sent.slice(-since.length), since, (shown, exchange) =>
+    recent.includes(exchange) ? keepsWithoutPassages(shown, exchange) : keeps(shown, exchange),
+  );
 }
 
 function settledIn({ steps }: Exchange): string | undefined {
@@ -82,17 +87,19 @@ function settledIn({ steps }: Exchange): string | undefined {
 }
 
 /** Whether each of `stored` is kept by one of `sent`, in their order. */
-function keepsAll<S, T>(
-  sent: readonly S[],
-  stored: readonly T[],
-  isKept: (sent: S, stored: T) => boolean,
+function keepsAll(
+  sent: readonly Exchange[],
+  stored: readonly Exchange[],
+  isKept: typeof keeps,
 ): boolean {
-  let keptCount = 0;
-  for (const each of sent) {
-    const next = stored[keptCount];
-    if (next !== undefined && isKept(each, next)) keptCount++;
+  let from = 0;
+  for (const exchange of stored) {
+    const at = sent.findIndex((shown, i) => i >= from && isKept(shown, exchange));
+    if (at === -1) return false;
+    // If its answer may be absent, the same exchange of the request may have the next question too.
+    from = keepsSteps([], exchange.steps) ? at : at + 1;
   }
-  return keptCount === stored.length;
+  return true;
 }
 
 function keeps(sent: Exchange, stored: Exchange): boolean {
@@ -110,14 +117,26 @@ function contains(outer: Messages, inner: Messages): boolean {
 }
 
 function keepsSteps(sent: Messages, stored: Messages): boolean {
-  const storedTexts = stored.flatMap((message) => {
-    const isStopped = receiptOf(message)?.isComplete === false;
-    return textsOf([message]).map((text) => ({ text, isStopped }));
-  });
-  return keepsAll(textsOf(sent), storedTexts, (shown, { text, isStopped }) => {
-    if (shown.includes(text)) return true;
-    return isStopped && text.startsWith(shown.slice(0, BEGINNING_CHARS));
-  });
+  let rest = textsOf(sent);
+  let missingChars = 0;
+  for (const message of stored) {
+    for (const text of textsOf([message])) {
+      const at = rest.findIndex((shown) => shown.includes(text));
+      if (at !== -1) rest = rest.slice(at + 1);
+      else if (receiptOf(message)?.isComplete !== false) return false;
+      else missingChars += text.length - longestBeginning(text, rest);
+    }
+  }
+  return missingChars <= IN_FLIGHT_CHARS;
+}
+
+/** The length of the longest beginning that `text` has in common with one of `others`. */
+function longestBeginning(text: string, others: readonly string[]): number {
+  return others.reduce((longest, other) => {
+    let length = 0;
+    while (length < text.length && text[length] === other[length]) length++;
+    return Math.max(longest, length);
+  }, 0);
 }
 
 /** Each text, call and result, as a summary reads it. Programs change white space freely. */
@@ -130,7 +149,7 @@ function textsOf(messages: Messages): string[] {
   return texts.map((text) => text.replaceAll(/\s+/g, '')).filter((text) => text !== '');
 }
 
-/** Splits a history after its system prompt. An exchange ends where the way to the next question begins. */
+/** Splits a history after its system prompt. An exchange is a question with its answers and tool results. */
 function exchangesOf(history: Messages): Exchange[] {
   const exchanges: Exchange[] = [];
   let between: ItemMessage[] = [];

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { PlannedTurn } from '../../../src/gateway/find/finding.ts';
-import { keepsExchanges } from '../../../src/gateway/prompts/kept-exchanges.ts';
+import { keepsExchanges, settledDigestOf } from '../../../src/gateway/prompts/kept-exchanges.ts';
 
 const said = (role: string, text: string, more = {}) => ({
   role,
@@ -11,12 +11,13 @@ const said = (role: string, text: string, more = {}) => ({
 });
 const QUESTION = said('user', 'Which paint suits a shed?');
 const ANSWER = 'Linseed paint lasts longest, but it dries slowly';
-const answer = (isComplete: boolean) => {
-  const receipt = { request: 'r', count: 1, isComplete, head: {} };
-  return said('assistant', ANSWER, { metadata: { fastpaca_answer: receipt } });
+const LONG_ANSWER = `${ANSWER}. ${'Give each coat a week. '.repeat(10)}`;
+const NEXT = [said('user', 'And the roof?'), said('assistant', 'Tar it.')];
+const answer = (isComplete: boolean, text = ANSWER, settled?: string) => {
+  const receipt = { request: 'r', count: 1, isComplete, head: {}, settled };
+  return said('assistant', text, { metadata: { fastpaca_answer: receipt } });
 };
 
-/** The log has no receipt with `settled`, as after a difference in 0.4.0. */
 function keeps(sent: readonly object[], stored: readonly object[]): Promise<boolean> {
   const messages = stored.map((message, i) => ({ ...message, seq: i + 1 }));
   const conversation = { logEnd: async () => ({ prompt: [], messages, isWhole: true }) };
@@ -35,11 +36,49 @@ test('a stopped answer may lack its last words, and have a note instead', async 
     assert.ok(await keeps([QUESTION, said('assistant', shown)], [QUESTION, answer(false)]), shown);
 });
 
-test('a complete answer may not, and a stopped one may not be replaced', async () => {
-  const keepsAs = (shown: string, isComplete: boolean) =>
-    keeps([QUESTION, said('assistant', shown)], [QUESTION, answer(isComplete)]);
-  assert.equal(await keepsAs('Linseed paint lasts', true), false);
-  assert.equal(await keepsAs('(withheld)', false), false);
+test('a complete answer may not', async () => {
+  const sent = [QUESTION, said('assistant', 'Linseed paint lasts')];
+  assert.equal(await keeps(sent, [QUESTION, answer(true)]), false);
+});
+
+test('a stopped answer may not lack more than its last words', async () => {
+  const keepsAs = (shown: string) =>
+    keeps([QUESTION, said('assistant', shown)], [QUESTION, answer(false, LONG_ANSWER)]);
+  assert.equal(await keepsAs(`${LONG_ANSWER.slice(0, -40)} [stopped]`), true);
+  for (const shown of ['L', `${ANSWER} [redacted]`, '(withheld)'])
+    assert.equal(await keepsAs(shown), false, shown);
+});
+
+test('the parts of a stopped answer share that limit', async () => {
+  const parts = LONG_ANSWER.split('.').map((text) => ({ type: 'text', text }));
+  const stored = [QUESTION, { ...answer(false), parts }];
+  assert.equal(await keeps([QUESTION, said('assistant', ANSWER)], stored), false);
+});
+
+test('an answer that was stopped in its first words may be empty or absent', async () => {
+  for (const shown of [[], [said('assistant', '')]]) {
+    const keepsOf = (stored: object) =>
+      keeps([QUESTION, ...shown, ...NEXT], [QUESTION, stored, ...NEXT]);
+    assert.equal(await keepsOf(answer(false, 'Sure')), true);
+    assert.equal(await keepsOf(answer(false, '<think>Hm')), true);
+    assert.equal(await keepsOf(answer(false, LONG_ANSWER)), false);
+    assert.equal(await keepsOf(answer(true, 'Sure')), false);
+  }
+});
+
+test('the question of such an answer may not be absent', async () => {
+  assert.equal(await keeps(NEXT, [QUESTION, answer(false, 'Sure'), ...NEXT]), false);
+});
+
+test('only the newest two questions of the log may lose their passages', async () => {
+  const sent = [QUESTION, answer(true)];
+  const stored = [
+    said('user', '<context>Oak.</context> Which paint suits a shed?'),
+    answer(true, ANSWER, settledDigestOf([])),
+  ];
+  assert.equal(await keeps(sent, stored), true);
+  assert.equal(await keeps([...sent, ...NEXT], [...stored, ...NEXT]), true);
+  assert.equal(await keeps([...sent, ...NEXT, ...NEXT], [...stored, ...NEXT, ...NEXT]), false);
 });
 
 test('a question may gain passages after it was stored, but may not become empty', async () => {
