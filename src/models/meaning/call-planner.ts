@@ -4,15 +4,16 @@
  *
  *   state      next call                     if it is answered            if it is refused
  *   sending    texts, as pace and limit let  sending                      checking
- *   checking   a text that no cache has      splitting, or for one text   an outage: pause, and
- *                                            shortening                   acquit the refused call
+ *   checking   a text that no cache has      splitting, or for one text   an outage: pause, then
+ *                                            shortening                   check until it is over
  *   splitting  half of the refused call      once all are: sending, with  checking
  *                                            that size as the limit
- *   shortening one text, by TRIAL            sending                      the next step; after the
+ *   shortening one text, by SHORTENING_STEPS sending                      the next step; after the
  *                                                                         last, the text is skipped
  *
- * In every state, a rate limit pauses and changes nothing else, and an outage pauses and acquits.
- * Texts that were paid for without a usable answer go alone, where no index can be wrong.
+ * In every state, a rate limit pauses and changes nothing else. After an outage, sending starts
+ * again. Texts that were paid for without a usable answer go alone, where no index can be wrong.
+ * A text that is lost alone too counts as refused.
  *
  * Example: a server takes 10 texts in a call, and 30 wait.
  *
@@ -35,7 +36,18 @@ export const SHORTER_LENGTHS = [400, 200, 100];
  * Steps for a text that was refused alone. The repetitions get past a balancer with one dead
  * server, and the checks keep an outage from passing for a refusal.
  */
-const TRIAL = ['whole', 'whole', ...SHORTER_LENGTHS, 'check', 100, 100, 100, 'check'] as const;
+const SHORTENING_STEPS = [
+  'whole',
+  'whole',
+  ...SHORTER_LENGTHS,
+  'check',
+  100,
+  100,
+  100,
+  'check',
+] as const;
+/** Pause between the steps after the first check, if the failure may be a passing one. */
+const LAST_STEPS_PAUSE_MS = 8000;
 
 export interface PlannedText {
   /** Stays the same while the text waits. */
@@ -72,19 +84,20 @@ export interface CallResult {
   readonly retryAfterMs: number;
 }
 
-interface Suspect {
+interface Refusal {
   readonly keys: ReadonlySet<string>;
+  /** Also unclear if the server has answered a call of that size. */
   readonly outcome: 'refused' | 'unclear';
 }
 
 type State =
   | { readonly name: 'sending' }
-  | { readonly name: 'checking'; readonly suspect: Suspect | null }
-  | { readonly name: 'splitting'; readonly suspect: Suspect }
+  | { readonly name: 'checking'; readonly refusal: Refusal | null }
+  | { readonly name: 'splitting'; readonly refusal: Refusal }
   | { readonly name: 'shortening'; readonly key: string; readonly step: number };
 
 const SENDING: State = { name: 'sending' };
-const ACQUITTED: State = { name: 'checking', suspect: null };
+const AFTER_OUTAGE: State = { name: 'checking', refusal: null };
 const CHECK = { texts: [] };
 
 export class CallPlanner {
@@ -92,8 +105,10 @@ export class CallPlanner {
   pausedUntil = -QUOTA_MS;
   readonly #random: () => number;
   readonly #pace = new CallPace();
-  /** Keys of texts that were paid for in vain. Emptied when nothing waits. */
+  /** Keys of texts that were paid for in vain, the latest last. */
   readonly #alone = new Set<string>();
+  /** The most texts, and the most characters, of an answered call. */
+  readonly #largest = { texts: 0, length: 0 };
   #state = SENDING;
   #limit = { texts: TEXTS_MAX, until: 0 };
   /** Pauses since the last answer. */
@@ -110,23 +125,22 @@ export class CallPlanner {
     const state = this.#state;
     switch (state.name) {
       case 'sending':
-        if (waiting.length === 0) this.#alone.clear();
         return this.#pack(waiting, this.#textsMax(now), this.#callsMax(now));
       case 'checking':
         return [CHECK];
       case 'splitting': {
-        const { keys, outcome } = state.suspect;
+        const { keys, outcome } = state.refusal;
         const half = Math.ceil(keys.size / 2);
-        const suspects = waiting.filter(({ key }) => keys.has(key));
-        if (suspects.length > 0) return this.#pack(suspects, half, 1);
-        // No text was to blame, so the size was. Passing faults must not halve it again and again.
+        const refused = waiting.filter(({ key }) => keys.has(key));
+        if (refused.length > 0) return this.#pack(refused, half, 1);
+        // Every text was answered, so the size was refused. Passing faults must not halve it again and again.
         const mayLower = outcome === 'refused' || now >= this.#limit.until;
         if (mayLower) this.#limit = { texts: half, until: now + LIMIT_MS[outcome] };
         break;
       }
       case 'shortening': {
         const text = waiting.find(({ key }) => key === state.key);
-        const step = TRIAL[state.step];
+        const step = SHORTENING_STEPS[state.step];
         if (text === undefined) break;
         if (step === 'check') return [CHECK];
         return [typeof step === 'number' ? { texts: [text], cutTo: step } : { texts: [text] }];
@@ -139,47 +153,64 @@ export class CallPlanner {
   /** Takes the results of all calls of `next`. Returns the key of a text that is to be skipped. */
   ended(results: readonly CallResult[], now: number): string | null {
     this.#pace.measure(results.map(measurementOf));
-    for (const { call, outcome } of results) {
-      if (outcome !== 'garbled' && outcome !== 'lost') continue;
-      for (const { key } of call.texts) this.#alone.add(key);
-    }
     const failures = results.filter(({ outcome }) => outcome !== 'answered');
     if (failures.length < results.length) this.#pauses = 0;
     const failure = failures.find(({ outcome }) => outcome === 'limited') ?? failures[0];
     if (failure?.outcome !== 'limited') this.#limitedSince = null;
-    if (failure === undefined) return this.#answered(results[0]?.call.texts.length === 0);
-    this.#failed(failure, now);
-    return null;
+    if (failure !== undefined) this.#failed(failure, now);
+    for (const result of results) this.#record(result);
+    return failure === undefined ? this.#answered(results[0]?.call.texts.length === 0) : null;
+  }
+
+  #record({ call, outcome }: CallResult): void {
+    if (outcome === 'answered') {
+      this.#largest.texts = Math.max(this.#largest.texts, call.texts.length);
+      this.#largest.length = Math.max(this.#largest.length, lengthOf(call));
+    }
+    const isInVain = outcome === 'garbled' || outcome === 'lost';
+    for (const { key } of call.texts) {
+      if (isInVain || outcome === 'answered') this.#alone.delete(key);
+      if (isInVain) this.#alone.add(key);
+    }
   }
 
   #answered(isCheck: boolean): string | null {
     const state = this.#state;
-    if (state.name === 'checking') this.#state = stateAfterCheck(state.suspect);
+    if (state.name === 'checking') this.#state = stateAfterCheck(state.refusal);
     if (state.name !== 'shortening') return null;
-    const isLast = state.step === TRIAL.length - 1;
+    const isLast = state.step === SHORTENING_STEPS.length - 1;
     this.#state = isCheck && !isLast ? { ...state, step: state.step + 1 } : SENDING;
-    return isCheck && isLast ? state.key : null;
+    if (!isCheck || !isLast) return null;
+    this.#alone.delete(state.key);
+    return state.key;
   }
 
   #failed(result: CallResult, now: number): void {
     const { call, outcome } = result;
     const state = this.#state;
     if (outcome === 'limited') return this.#limited(result, now);
-    if (outcome === 'down' || outcome === 'lost' || call.texts.length === 0) {
-      // A call that cost nothing is its own check.
-      const needsCheck = outcome !== 'down' || call.texts.length === 0;
-      this.#state = needsCheck ? ACQUITTED : SENDING;
+    if (call.texts.length === 0 || outcome === 'down') {
+      // Repeating texts that a server did not take costs nothing, so they need no check first.
+      this.#state = call.texts.length === 0 ? AFTER_OUTAGE : SENDING;
       return this.#pause(result, now);
     }
+    if (outcome === 'lost') this.#pause(result, now);
     if (state.name === 'shortening') {
       this.#state = { ...state, step: state.step + 1 };
-    } else if (outcome === 'garbled' && call.texts.length > 1) {
-      this.#state = ACQUITTED;
+      const isLate = state.step > SHORTENING_STEPS.indexOf('check');
+      if (isLate && outcome !== 'refused') this.pausedUntil = now + LAST_STEPS_PAUSE_MS;
     } else {
-      const keys = new Set(call.texts.map(({ key }) => key));
-      const suspect: Suspect = { keys, outcome: outcome === 'refused' ? outcome : 'unclear' };
-      this.#state = { name: 'checking', suspect };
+      this.#state = { name: 'checking', refusal: this.#refusalOf(result) };
     }
+  }
+
+  /** Null if the call's texts are to go alone. */
+  #refusalOf({ call, outcome }: CallResult): Refusal | null {
+    const keys = new Set(call.texts.map(({ key }) => key));
+    if (outcome === 'garbled' && keys.size > 1) return null;
+    if (outcome === 'lost' && !call.texts.every(({ key }) => this.#alone.has(key))) return null;
+    const isLargest = keys.size > this.#largest.texts || lengthOf(call) > this.#largest.length;
+    return { keys, outcome: outcome === 'refused' && isLargest ? 'refused' : 'unclear' };
   }
 
   #limited(result: CallResult, now: number): void {
@@ -221,18 +252,23 @@ export class CallPlanner {
       }
     }
     if (calls.length > 0) return calls.map(({ texts }) => ({ texts }));
-    return waiting.slice(0, 1).map((one) => ({ texts: [one] }));
+    const byKey = new Map(waiting.map((one) => [one.key, one]));
+    const alone = [...this.#alone].flatMap((key) => byKey.get(key) ?? []);
+    return alone.slice(0, 1).map((one) => ({ texts: [one] }));
   }
 }
 
-function stateAfterCheck(suspect: Suspect | null): State {
-  if (suspect === null) return SENDING;
-  const [key = ''] = suspect.keys;
-  if (suspect.keys.size === 1) return { name: 'shortening', key, step: 0 };
-  return { name: 'splitting', suspect };
+function stateAfterCheck(refusal: Refusal | null): State {
+  if (refusal === null) return SENDING;
+  const [key = ''] = refusal.keys;
+  if (refusal.keys.size === 1) return { name: 'shortening', key, step: 0 };
+  return { name: 'splitting', refusal };
+}
+
+function lengthOf({ texts, cutTo }: PlannedCall): number {
+  return cutTo ?? texts.reduce((sum, { text }) => sum + text.length, 0);
 }
 
 function measurementOf({ call, outcome, ms }: CallResult) {
-  const length = call.cutTo ?? call.texts.reduce((sum, { text }) => sum + text.length, 0);
-  return { length, ms, isAnswered: outcome === 'answered' };
+  return { length: lengthOf(call), ms, isAnswered: outcome === 'answered' };
 }

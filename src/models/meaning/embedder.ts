@@ -15,6 +15,8 @@ export const CALL_MS_MAX = 30_000;
 const REFUSALS = [400, 403, 413, 422];
 /** The same, but also of passing faults. llama.cpp refuses a long text with 500. */
 const UNCLEAR_STATUSES = [200, 500];
+/** A proxy's report that it passed the call on, and got no answer. */
+const PROXY_STATUSES = [502, 504];
 /** The bound of pgvector. */
 const DIMENSIONS_MAX = 16_000;
 
@@ -49,9 +51,13 @@ export class Embedder {
     this.model = prefixes.passage === '' ? model : `${model} ${JSON.stringify(prefixes.passage)}`;
   }
 
-  /** Sends a text that every model takes. After the first, a cache in between cannot know it. */
+  /**
+   * Sends a text that every model takes. After the first, a cache in between cannot know it, and
+   * it is as long as a fully shortened text, so a server that is short of memory fails for both.
+   */
   async check(signal: AbortSignal): Promise<void> {
-    const text = this.dimensions === 0 ? 'Hello.' : `Hello ${randomInt(2 ** 32)}.`;
+    const unique = `Hello ${randomInt(2 ** 32)}.`.padEnd(Math.min(...SHORTER_LENGTHS), ' Hello.');
+    const text = this.dimensions === 0 ? 'Hello.' : unique;
     await this.embedPassages([text], { ledger: { tenant: '' }, signal });
   }
 
@@ -124,6 +130,7 @@ export function outcomeOf({ status, refusal, mayHaveWorked }: UpstreamError): Ou
   // OpenAI refuses a call above the quota with 429.
   if (refusal.kind === 'tooLong' || REFUSALS.includes(status)) return 'refused';
   if (status === 429) return 'limited';
+  if (PROXY_STATUSES.includes(status)) return 'lost';
   return UNCLEAR_STATUSES.includes(status) ? 'unclear' : 'down';
 }
 

@@ -22,8 +22,14 @@ interface Server {
   readonly latencyMs?: number;
   readonly msPerCharacter?: number;
   /** Every second call fails, as behind a balancer with one dead server. */
-  readonly alternates?: boolean;
+  readonly alternates?: Outcome;
   readonly outages?: readonly { fromMs: number; ms: number; outcome: Outcome }[];
+  /** Until this time it answers checks, and fails for all other texts. */
+  readonly onlyChecksUntilMs?: number;
+  /** The numbers of calls that a firewall refuses. */
+  readonly refusedCalls?: readonly number[];
+  /** The outcome of a call with POISON. */
+  readonly poison?: Outcome;
 }
 
 /** A server with one slot. */
@@ -91,16 +97,19 @@ class Simulation {
       ({ fromMs, ms }) => fromMs <= this.#now && this.#now < fromMs + ms,
     );
     if (outage !== undefined) return outage.outcome;
-    if (alternates === true && this.#calls % 2 === 0) return 'unclear';
+    if (alternates !== undefined && this.#calls % 2 === 0) return alternates;
     return this.#refusalOf(texts) ?? (cache === 'garbling' && known > 0 ? 'garbled' : 'answered');
   }
 
   #refusalOf(texts: readonly string[]): Outcome | null {
-    const { textsMax = 2048, quota, textLengthMax = 800 } = this.#server;
+    const { textsMax = 2048, quota, textLengthMax = 800, poison = 'refused' } = this.#server;
+    const { onlyChecksUntilMs = 0, refusedCalls = [] } = this.#server;
+    if (texts.length > 0 && this.#now < onlyChecksUntilMs) return 'unclear';
+    if (refusedCalls.includes(this.#calls)) return 'refused';
     if (texts.length > textsMax) return 'refused';
     if (quota !== undefined && texts.join('').length > quota.length) return quota.outcome;
     if (texts.some(({ length }) => length > textLengthMax)) return 'unclear';
-    return texts.some((text) => text.startsWith(POISON)) ? 'refused' : null;
+    return texts.some((text) => text.startsWith(POISON)) ? poison : null;
   }
 }
 
@@ -128,6 +137,7 @@ const SERVER = fc.record(
     latencyMs: between(1, 1500),
     msPerCharacter: fc.constantFrom(0.001, 0.06, 2),
     outages: fc.array(OUTAGE, { maxLength: 3 }),
+    poison: oneOf('unclear', 'lost'),
   },
   { requiredKeys: [] },
 );
@@ -164,10 +174,48 @@ test('neither a refused text nor an outage lowers the size of later calls', () =
   assert.ok(sizesOf(run, 'answered').slice(-3).includes(64));
 });
 
-test('a balancer with one dead server makes no text shorter', () => {
-  const texts = textsOf(20, 500);
-  const { vectors } = new Simulation({ alternates: true }).run(texts);
-  assert.deepEqual(new Set(vectors.values()), new Set(texts));
+test('passing refusals do not lower the size of calls again and again', () => {
+  const refusedCalls = [10, 20, 30, 40, 50, 60];
+  const run = new Simulation({ refusedCalls }).run(textsOf(5000, 10));
+  assert.ok(
+    sizesOf(run, 'answered')
+      .slice(-3, -1)
+      .every((size) => size >= 32),
+  );
+});
+
+for (const outcome of ['unclear', 'lost'] as const) {
+  test(`a balancer with one dead server makes no text shorter (${outcome})`, () => {
+    const texts = textsOf(20, 500);
+    const { vectors } = new Simulation({ alternates: outcome }).run(texts);
+    assert.deepEqual(new Set(vectors.values()), new Set(texts));
+  });
+}
+
+test('a short outage in which checks pass skips no text', () => {
+  const run = new Simulation({ onlyChecksUntilMs: 15_000 }).run(textsOf(3, 500));
+  assert.deepEqual([run.skipped, run.vectors.size], [[], 3]);
+});
+
+test('a text whose calls never end is skipped, and the others of its call get vectors', () => {
+  const run = new Simulation({ poison: 'lost' }).run([POISON, ...textsOf(20, 10)]);
+  assert.deepEqual([run.skipped, run.vectors.size], [['0'], 20]);
+  assert.ok(sizesOf(run, 'lost').length <= 10);
+});
+
+test('a text that crashes the server does not hold up the others of its call', () => {
+  const planner = new CallPlanner(() => 0.5);
+  const waiting = ['a', 'b'].map((key) => ({ key, bill: '', text: key }));
+  const end = (outcome: Outcome) => {
+    const calls = planner.next(waiting, 0);
+    planner.ended(
+      calls.map((call) => ({ call, outcome, ms: 1, retryAfterMs: 0 })),
+      0,
+    );
+    return calls.flatMap(({ texts }) => texts.map(({ key }) => key)).join('');
+  };
+  const outcomes = ['lost', 'answered', 'lost', 'down', 'answered', 'answered'] as const;
+  assert.deepEqual(outcomes.map(end), ['ab', '', 'a', '', '', 'b']);
 });
 
 test('a slow server gets one small call at a time', () => {

@@ -74,7 +74,7 @@ test('a server that takes few texts in a call embeds all, in their order', async
 
 test('no text is skipped for a fault of the server, the key or the model', async (t) => {
   const { server, embed } = await open(t);
-  for (const status of [400, 401, 403, 404, 429, 500, 503]) {
+  for (const status of [400, 401, 403, 404, 429, 500, 502, 503, 504]) {
     server.reply = () => ({ status });
     await assert.rejects(embed('one', 'two'), { status });
   }
