@@ -7,12 +7,13 @@
  */
 const OPENING_TAG = '<think>';
 const CLOSING_TAG = '</think>';
-/** A tag that a sentence continues, as in "<think> is a tag", is a mention. */
-const OPENING = /^\s*<think>(?! [a-z])/;
+const OPENING = /^\s*<think>/;
+/** A tag that a sentence continues, as in "<think> is a tag", may be a mention. */
+const DOUBTFUL_OPENING = /^\s*<think> [a-z]/;
 /** Markdown's code blocks and code spans. A block that is never closed ends with the text. */
-const CODE = /(`{3,}|~{3,}).*?(?:\1|$)|`[^`\n]*`/gs;
-/** A model closes its thinking at the start of a line, or directly after a sentence. */
-const CLOSING = /(?<=^|\n|[^\s*+][.!?。！？])<\/think>/;
+const CODE = /(?<=^|\n) {0,3}(```|~~~).*?(?:\n {0,3}\1|$)|`[^`\n]*`/gs;
+/** A model closes its thinking at the start of a line, after a sentence, or with a line's last word. */
+const CLOSING = /(?<=^|\n|[^\s*+][.!?。！？] ?)<\/think>|(?<=\S)<\/think>(?=\r?\n)/;
 
 /** Pass only a model's text: the same tags in a user's text or a tool's result are content. */
 export function withoutThinking(text: string): string {
@@ -23,15 +24,15 @@ export function withoutThinking(text: string): string {
 /** Offset of the first character after the thinking, or 0 if the text has none. */
 function thinkingEnd(text: string): number {
   const firstClosing = text.indexOf(CLOSING_TAG);
-  if (OPENING.test(text)) {
+  if (OPENING.test(text) && !DOUBTFUL_OPENING.test(text)) {
     return firstClosing === -1 ? text.length : firstClosing + CLOSING_TAG.length;
   }
   if (firstClosing === -1) return 0;
 
-  const prose = text.replace(CODE, (code) => ' '.repeat(code.length));
+  const prose = text.replace(CODE, (code) => '_'.repeat(code.length));
   const closing = prose.search(CLOSING);
   if (closing === -1) return 0;
   // A pair of tags within the text is an example.
-  if (prose.lastIndexOf(OPENING_TAG, closing) !== -1) return 0;
+  if (!OPENING.test(text) && prose.lastIndexOf(OPENING_TAG, closing) !== -1) return 0;
   return closing + CLOSING_TAG.length;
 }
