@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { jobProblems, meaningLines } from '../../cli/src/diagnostics/jobs.ts';
 
-function remedyFor(error: string): string {
+function remedyFor(error: string, name: 'summaries' | 'vectors' = 'summaries'): string {
   const job = {
-    name: 'summaries',
+    name,
     node: 'a',
     state: 'failing',
     backlog: 1,
@@ -19,6 +19,11 @@ function remedyFor(error: string): string {
 test('the upstream is not blamed for a failure of the store', () => {
   assert.match(remedyFor('raft_unavailable'), /^The store/);
   assert.match(remedyFor('the upstream answered 401'), /^Check the upstream/);
+});
+
+test('Postgres is not blamed for a failure of the embedding server', () => {
+  assert.match(remedyFor('the embedding server answered 503', 'vectors'), /^Check the embedding/);
+  assert.match(remedyFor('permission denied for schema public', 'vectors'), /^Check pgvector/);
 });
 
 test('the backlog of vectors counts once, and a node without the model is named', () => {

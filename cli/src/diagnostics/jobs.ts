@@ -20,6 +20,7 @@ export interface JobSummary {
 
 const WORST_FIRST = ['failing', 'behind', 'ok', 'off'] as const;
 const STORE_ERRORS = ['raft_unavailable', 'read_only', 'timeout'];
+const FAULT_OF_EMBEDDING = /the embedding (server|of the question)/;
 const ATTEMPTS_MAX = 5;
 const LIST = new Intl.ListFormat('en');
 
@@ -103,6 +104,8 @@ function remedyOf({ name, state, lastError }: JobSummary): string {
   const isOfStore = state === 'failing' && STORE_ERRORS.includes(lastError?.text ?? '');
   if (isOfStore)
     return 'The store could not serve it. Check disks and nodes: fastpaca cluster status.';
+  if (name === 'vectors' && FAULT_OF_EMBEDDING.test(lastError?.text ?? ''))
+    return 'Check the embedding server and FASTPACA_EMBEDDING_*. Recall finds messages by their words meanwhile.';
   return WORDS[name]?.remedy ?? '';
 }
 
