@@ -28,8 +28,8 @@ import { hasResults, isAnswer, isQuestion } from './cut-request.ts';
 const SLACK = 16;
 /** The newest messages of the log that are compared. A history that has changed reads them at each call. */
 const COMPARED_MAX = 512;
-/** How much of a stopped answer may have been on its way at the stop: some 25 words, without spaces. */
-const IN_FLIGHT_CHARS = 120;
+/** What a fast model writes while a stop is on its way: some 80 words. Spaces do not count. */
+const IN_FLIGHT_CHARS = 400;
 /** The newest questions that may lose their passages. Two, since one request may have differed. */
 const RECENT_QUESTIONS = 2;
 const DIGEST_CHARS = 8;
@@ -49,7 +49,9 @@ export async function keepsExchanges(planned: PlannedTurn): Promise<boolean> {
   const read = async (count: number) => {
     const end = await own.conversation.logEnd(log.messages.length + count).catch(nullIfUnreadable);
     const stored = exchangesOf(end?.messages.filter((message) => message.seq <= seq) ?? []);
-    return { stored, isWhole: end?.isWhole === true };
+    const isWhole = end?.isWhole === true;
+    // The first exchange of a partial read may lack its question.
+    return { stored: isWhole ? stored : stored.slice(1), isWhole };
   };
 
   // Nearly every call continues the one before, and needs only the last turn.

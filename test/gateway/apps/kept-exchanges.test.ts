@@ -11,16 +11,16 @@ const said = (role: string, text: string, more = {}) => ({
 });
 const QUESTION = said('user', 'Which paint suits a shed?');
 const ANSWER = 'Linseed paint lasts longest, but it dries slowly';
-const LONG_ANSWER = `${ANSWER}. ${'Give each coat a week. '.repeat(10)}`;
+const LONG_ANSWER = `${ANSWER}. ${'Give each coat a week. '.repeat(30)}`;
 const NEXT = [said('user', 'And the roof?'), said('assistant', 'Tar it.')];
 const answer = (isComplete: boolean, text = ANSWER, settled?: string) => {
   const receipt = { request: 'r', count: 1, isComplete, head: {}, settled };
   return said('assistant', text, { metadata: { fastpaca_answer: receipt } });
 };
 
-function keeps(sent: readonly object[], stored: readonly object[]): Promise<boolean> {
+function keeps(sent: readonly object[], stored: readonly object[], isWhole = true) {
   const messages = stored.map((message, i) => ({ ...message, seq: i + 1 }));
-  const conversation = { logEnd: async () => ({ prompt: [], messages, isWhole: true }) };
+  const conversation = { logEnd: async () => ({ prompt: [], messages, isWhole }) };
   const anchor = { seq: stored.length, answer: { end: sent.length, chain: 'other' } };
   const planned = {
     own: { anchor, conversation },
@@ -86,4 +86,10 @@ test('a question may gain passages after it was stored, but may not become empty
     keeps([said('user', text), answer(true)], [QUESTION, answer(true)]);
   assert.equal(await keepsAs('<context>Oak.</context> Which paint suits a shed?'), true);
   assert.equal(await keepsAs(' '), false);
+});
+
+test('an answer whose question lies before the part of the log that was read proves nothing', async () => {
+  const sent = [said('user', 'Which **** suits a shed?'), answer(true), ...NEXT];
+  const stored = [answer(true, ANSWER, settledDigestOf([QUESTION])), ...NEXT];
+  assert.equal(await keeps(sent, stored, false), false);
 });
