@@ -43,7 +43,9 @@ function appends(bytes: number, body = Buffer.alloc(bytes)): Call {
 
 function bodies(bytes: number, bodyBytesMax: number): Call {
   let hook = (..._: unknown[]): unknown => assert.fail('no hook');
-  const addHook = (_: string, added: () => void) => (hook = promisify(added));
+  const addHook = (name: string, added: () => void) => {
+    if (name === 'onRequest') hook = promisify(added);
+  };
   limitBodies({ addHook, decorateRequest() {} } as never, { ...LIMITS, bodyBytesMax });
   const request = { headers: { 'content-length': bytes }, routeOptions: {}, raw: { socket: {} } };
   return (client) => hook({ ...request, id: client() }, { raw: new EventEmitter(), header() {} });
