@@ -2,7 +2,7 @@
  * Members of JSON objects as text, so that tool inputs and outputs keep their digits and key order. Works on text that
  * JSON.parse has accepted.
  */
-import { wellFormed } from '../base/well-formed.ts';
+import { wellFormed } from '../messages/well-formed.ts';
 import { afterSpace, asObject, elementTexts, forEachMember, isObject, memberTexts, parseOr, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
 
 export { wellFormed };

@@ -4,7 +4,7 @@
  * conversation's own reads stay verbatim.
  */
 import type { FastifyInstance } from 'fastify';
-import { wellFormed } from '../../base/well-formed.ts';
+import { wellFormed } from '../../messages/well-formed.ts';
 import type { Call } from './rights.ts';
 
 /** Covers every route registered on `api` afterwards. */
