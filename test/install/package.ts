@@ -63,7 +63,10 @@ test('on Node 20 without npm the command line works, and the server names what i
     spawnSync(node20, [program, ...args], { cwd: app, env: { PATH: app }, encoding: 'utf8' });
   assert.match(run('cluster', 'secret').stdout, /^[0-9a-f]{64}\n$/);
   const { status, stderr } = run('start', '--check');
-  assert.match(stderr, /the server needs Node 22\.19, 24 or newer, and npm could not fetch node-/);
+  assert.match(
+    stderr,
+    /the server needs Node 22\.21, 24\.9 or newer, and npm could not fetch node-/,
+  );
   assert.equal(status, 2);
 });
 
