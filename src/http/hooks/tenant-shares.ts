@@ -93,7 +93,7 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     const sized = isReading(request.method) ? payload : request.body;
     const isLarge = Buffer.isBuffer(sized) ? sized.length > SMALL_BYTES : sized instanceof Readable;
     if (large.size >= LARGE_KINDS_MAX) large.clear();
-    if (isLarge && isReading(request.method)) large.add(kindOf(request));
+    if (isLarge && call.lane === 'short' && isReading(request.method)) large.add(kindOf(request));
     if (isLarge || request.call.lane === 'long') shares.pay(tenant, call.lane, 0, call.start);
     done(null, payload instanceof Readable ? paced(payload, tenant, shares) : payload);
   });
