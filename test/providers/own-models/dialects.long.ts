@@ -73,14 +73,14 @@ table(
   'refused',
   'a field of Chat Completions is refused by name, or stored',
 )(`
-  POST ~/messages {create: true, message: {role: assistant, content: null, tool_call: []}} => 400 path: message.tool_call
+  POST ~/messages {create: true, message: {role: assistant, content: null, tool_call: [{id: c1}]}} => 400 path: message.tool_call
   POST ~/messages {message: {role: assistant, tool_calls: [{id: c1}]}} => 400 path: message.tool_calls
   POST ~/messages {message: {role: assistant, function_call: {name: f}}} => 400 path: message.function_call
   POST ~/messages {message: {role: assistant, tool_calls: [{id: 5, function: {}}]}} => 400 path: message.tool_calls
   POST ~/messages {message: {role: tool, content: ok, tool_call_id: 7}} => 400 path: message.tool_call_id
-  POST ~/messages {message: {role: user, parts: [], name: Ada}} => 400 path: message.name
+  POST ~/messages {message: {role: user, parts: [{type: text, text: hi}], name: Ada}} => 400 path: message.name
   POST ~/messages {message: {role: user, content: [7], name: Ada}} => 400 path: "message.content[0]"
-  POST ~/messages {message: {role: assistant, content: hi, reasoning: {}}} => 400 path: message.reasoning
+  POST ~/messages {message: {role: assistant, content: hi, reasoning: {effort: low}}} => 400 path: message.reasoning
   POST ~/messages {message: {role: user, content: null}} => 400 path: message.content
   GET ~ => 404
   POST ~/messages {create: true, message: {role: assistant, content: a, annotations: [1], audio: {id: b}, parsed: 2, prefix: true, executed_tools: [3], provider_specific_fields: {c: 4}}} => 201
