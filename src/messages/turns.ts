@@ -42,7 +42,7 @@ import type { Speaker } from './roles.ts';
  *
  *   question   a user's message without tool results
  *   remark     a user's message with tool results and more, such as a line of text. It is a step,
- *              and its author joins the askers
+ *              and its author also counts as an asker
  *   step       a tool's call or result. The answer goes on after it
  *   answer     any other message of the model. It finishes the answer
  *   prompt     a system message
@@ -96,7 +96,7 @@ export interface Entry extends Place {
   readonly kind: Kind;
   /** '': none. */
   readonly author: string;
-  /** A message that was stored away from its questions has its askers with it. */
+  /** Set on a copied or late answer, whose askers cannot be read from its position. */
   readonly carried?: Askers | undefined;
 }
 
@@ -120,7 +120,7 @@ export interface Askers {
 export interface Turn extends Askers {
   /** The message may also be an answer to these people. */
   readonly doubtful: readonly string[];
-  /** The answer is not finished, so the next person who asks joins the askers. */
+  /** True until the answer is finished. While true, a new question adds its author to `askers`. */
   readonly isOpen: boolean;
 }
 
@@ -148,7 +148,7 @@ export class Turns {
     if (known !== undefined) this.#bySeq.set(known.seq, known.turn);
   }
 
-  /** Lets another reader go on after the message that `of` has had last. */
+  /** The turn found by the last call of `of`. Pass it to a new `Turns` to continue from there. */
   get known(): KnownTurn | undefined {
     return this.#known;
   }

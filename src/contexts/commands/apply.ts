@@ -88,8 +88,14 @@ function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command,
 
 type RowsCommand = Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' | 'forget_departures' }>;
 
+/** `sparesNamed`: the command is a step of a person's erasure, which does not end other people's drafts. */
 function applyToRows(stored: Rows, stampMs: number, command: RowsCommand, format: number, sparesNamed = false): Outcome {
-  const begin = (): Transaction => new Transaction(stored, { context: command.context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format, command.type === 'erase_author' && hasRule(format, 'draftsOfAllAskers')) });
+  const stepsSpareNamed = command.type === 'erase_author' && hasRule(format, 'draftsOfAllAskers');
+  const begin = (): Transaction => new Transaction(stored, {
+    context: command.context,
+    stampMs: validStamp(stampMs),
+    apply: (rows, step) => applyToRows(rows, stampMs, step, format, stepsSpareNamed),
+  });
   if (command.type === 'erase_author') return eraseAuthor(begin(), command, format);
   const outcome = applyWithEffects(stored, stampMs, command, format);
   return hasRule(format, 'withdrawnQuestions') && mayWithdraw(command, outcome) ? withWithdrawals(begin(), outcome, { format, sparesNamed }) : outcome;

@@ -15,7 +15,7 @@ import {
   type ColdHeader,
 } from '../records/archive/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
-import { type ContextHeader } from '../records/context-record.ts';
+import type { ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';
 import { packedCallsWrites } from '../records/calls/packed-calls.ts';

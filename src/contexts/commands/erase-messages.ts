@@ -9,7 +9,7 @@ import { withoutBranches } from '../records/branches.ts';
 import { needsCompaction } from '../records/budget.ts';
 import { decodeErasures, encodeErasures, erasedSeqs, erasedWrite, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { type ContextHeader } from '../records/context-record.ts';
+import type { ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
 import { afterStep, rewind } from './edit-messages.ts';

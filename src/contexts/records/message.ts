@@ -355,14 +355,15 @@ export function decodeMessageHead(head: Uint8Array): MessageRow | null {
 
 function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const reader = new Reader(bytes);
-  const format = reader.byte() & ~(WITH_AUTHOR | WITH_SKELETON | WITH_CARRIED);
+  const firstByte = reader.byte();
+  const format = firstByte & ~(WITH_AUTHOR | WITH_SKELETON | WITH_CARRIED);
   const flags = reader.byte();
   const version = reader.uint();
   const writtenMs = reader.uint();
   const stampMs = format === FORMAT_TWO_TIMES ? reader.double() : writtenMs;
-  const author = ((bytes[0] ?? 0) & WITH_AUTHOR) === 0 ? '' : reader.string();
-  const skeleton = ((bytes[0] ?? 0) & WITH_SKELETON) === 0 ? undefined : SKELETON.read(reader);
-  const carried = ((bytes[0] ?? 0) & WITH_CARRIED) === 0 ? undefined : { carried: CARRIED.read(reader) };
+  const author = (firstByte & WITH_AUTHOR) === 0 ? '' : reader.string();
+  const skeleton = (firstByte & WITH_SKELETON) === 0 ? undefined : SKELETON.read(reader);
+  const carried = (firstByte & WITH_CARRIED) === 0 ? undefined : { carried: CARRIED.read(reader) };
   const tokens = reader.uint();
   const windowTokens = reader.uint();
   const windowCount = reader.uint();

@@ -6,7 +6,7 @@ import { answeredCall } from '../../messages/call-pairs.ts';
 import { NO_ID } from '../../messages/tool-parts.ts';
 import { ASCENDING, list, record, row } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
-import { type ContextHeader } from './context-record.ts';
+import type { ContextHeader } from './context-record.ts';
 import { hasRule } from './format-rules.ts';
 import { decodeMessageRow, PartRole, readPlace, RoleKind, rowLinks, rowParts, writePlace } from './message.ts';
 import type { Link, MessageRow, NewMessage, PartInfo, Place } from './message.ts';

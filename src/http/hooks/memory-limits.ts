@@ -94,7 +94,13 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
   api.addHook('preParsing', (request, reply, payload, done) => {
     const { bodyPlace: place } = request;
     if (place === null || announcedBytes(request) !== null) return done(null, payload);
-    const body = new UnknownLength({ place, growing, client: () => clientOf(request), bytesMax: request.routeOptions.bodyLimit ?? bodyBytesMax, waitAsLarge: () => request.waitAsLarge?.() });
+    const body = new UnknownLength({
+      place,
+      growing,
+      client: () => clientOf(request),
+      bytesMax: request.routeOptions.bodyLimit ?? bodyBytesMax,
+      waitAsLarge: () => request.waitAsLarge?.(),
+    });
     body.once('error', () => leaveUnread(request, reply));
     reply.raw.once('close', () => {
       // The error ends fastify's parser, so that the call still gets its audit line.

@@ -13,7 +13,7 @@
  *
  * In every state, a rate limit pauses and changes nothing else. After an outage, sending starts
  * again. Texts that were paid for without a usable answer go alone, where no index can be wrong.
- * A text that is lost alone too counts as refused.
+ * If such a text's own call gets no answer either, the text counts as refused.
  *
  * Example: a server takes 10 texts in a call, and 30 wait.
  *
@@ -105,7 +105,7 @@ export class CallPlanner {
   pausedUntil = -QUOTA_MS;
   readonly #random: () => number;
   readonly #pace = new CallPace();
-  /** Keys of texts that were paid for in vain, the latest last. */
+  /** Keys of texts to send one per call, since a call was lost or garbled. Oldest failure first. */
   readonly #alone = new Set<string>();
   /** The most texts, and the most characters, of an answered call. */
   readonly #largest = { texts: 0, length: 0 };
@@ -133,7 +133,8 @@ export class CallPlanner {
         const half = Math.ceil(keys.size / 2);
         const refused = waiting.filter(({ key }) => keys.has(key));
         if (refused.length > 0) return this.#pack(refused, half, 1);
-        // Every text was answered, so the size was refused. Passing faults must not halve it again and again.
+        // The smaller calls were answered, so the refusal was about the size. An unclear refusal
+        // does not lower a limit that is still in force.
         const mayLower = outcome === 'refused' || now >= this.#limit.until;
         if (mayLower) this.#limit = { texts: half, until: now + LIMIT_MS[outcome] };
         break;
@@ -167,10 +168,10 @@ export class CallPlanner {
       this.#largest.texts = Math.max(this.#largest.texts, call.texts.length);
       this.#largest.length = Math.max(this.#largest.length, lengthOf(call));
     }
-    const isInVain = outcome === 'garbled' || outcome === 'lost';
+    const isUnusable = outcome === 'garbled' || outcome === 'lost';
     for (const { key } of call.texts) {
-      if (isInVain || outcome === 'answered') this.#alone.delete(key);
-      if (isInVain) this.#alone.add(key);
+      if (isUnusable || outcome === 'answered') this.#alone.delete(key);
+      if (isUnusable) this.#alone.add(key);
     }
   }
 

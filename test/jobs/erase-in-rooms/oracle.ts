@@ -160,7 +160,7 @@ export class Room {
     return entry;
   }
 
-  /** A message that is stored again keeps its author and its askers, whoever sends it. */
+  /** A copy has the author and the askers of its original. The sender of the copy does not count. */
   appendCopy(original: Entry, seq: number, marker: string): Entry {
     const { kind, author, copies } = original;
     const words = original.words.filter((word) => word.marker === marker);

@@ -17,8 +17,8 @@ import { StoredLog, type LogSource } from '../../records/turns/stored-log.ts';
 const CARRIED_MAX = 64;
 
 /**
- * A row stays when somebody is erased whom it only may answer, so it must not have her id. She counts
- * as unknown instead, and every erasure names the room.
+ * Stores only the certain askers. Erasing a doubtful asker keeps the row, so the row must not hold
+ * her id. It sets `hasUnknown` instead, and every erasure then reports the room.
  */
 export function carried({ askers, doubtful, hasUnknown }: Omit<Turn, 'isOpen'>): Askers {
   const named = askers.filter((person) => person !== '');

@@ -5,7 +5,7 @@
 import { equalBytes } from '../../../base/codec.ts';
 import { rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
 import { decodeConfig, isVisible } from '../../records/context-record.ts';
-import { type ContextConfig } from '../../records/context-record.ts';
+import type { ContextConfig } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { decodeMessageRow, EDITS_MAX } from '../../records/message.ts';

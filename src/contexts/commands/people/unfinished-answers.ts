@@ -32,8 +32,8 @@ export function namelessDraftsOf(target: Target, person: string): string[] {
 }
 
 /**
- * The final messages of a draft. If the log has lost some of the askers at its opening, as by
- * another answer meanwhile, the nameless ones carry those askers beside the present ones.
+ * Prepares the final messages of a draft. If the turn has changed since the draft was opened, as by
+ * another answer, its nameless messages carry both the original askers and the present ones.
  */
 export function withAskersOfDraft(target: Target, { asked }: Draft, append: Append): Append {
   const { header, config, commandFormat = 0 } = target;
