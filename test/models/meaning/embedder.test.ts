@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { EMBEDDING_SETTINGS } from '../../../src/config/upstream-settings.ts';
 import { BacklogSender } from '../../../src/models/meaning/backlog-sender.ts';
-import { Embedder, type Vector } from '../../../src/models/meaning/embedder.ts';
+import { Embedder, type Vector, outcomeOf } from '../../../src/models/meaning/embedder.ts';
+import { UpstreamError } from '../../../src/models/upstream.ts';
 import type { WaitingText } from '../../../src/models/meaning/waiting-texts.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import { KeptLog } from '../../support/archive/memory-archive.ts';
@@ -169,4 +170,9 @@ test('half an emoji is not sent', async (t) => {
   const { server, embed } = await open(t);
   await embed('cake \ud83c');
   assert.deepEqual(server.calls[0]?.input, ['cake \ufffd']);
+});
+
+test("a proxy's 502 or 504 counts as a lost call, which one text may have caused", () => {
+  const outcomes = [502, 503, 504].map((status) => outcomeOf(new UpstreamError('', { status })));
+  assert.deepEqual(outcomes, ['lost', 'down', 'lost']);
 });
