@@ -282,6 +282,11 @@ export class Members {
     return this.#quorumValue('readRound');
   }
 
+  /** True if these two replicas are a quorum without any other. */
+  isQuorum(a: ReplicaId, b: ReplicaId): boolean {
+    return isMajority(this.#voters, a, b) && (this.#outgoing.length === 0 || isMajority(this.#outgoing, a, b));
+  }
+
   #quorumValue(field: 'match' | 'applied' | 'readRound'): number {
     const incoming = this.#majorityOf(this.#voters, field);
     return this.#outgoing.length === 0 ? incoming : Math.min(incoming, this.#majorityOf(this.#outgoing, field));
@@ -332,6 +337,14 @@ function isActive(voters: readonly Progress[], self: ReplicaId): boolean {
   let count = 0;
   for (const voter of voters) {
     if (voter.active || voter.id === self) count++;
+  }
+  return count > voters.length >> 1;
+}
+
+function isMajority(voters: readonly Progress[], a: ReplicaId, b: ReplicaId): boolean {
+  let count = 0;
+  for (const voter of voters) {
+    if (voter.id === a || voter.id === b) count++;
   }
   return count > voters.length >> 1;
 }

@@ -314,7 +314,7 @@ export class Raft {
         this.#handleReadIndex(message.from, message.context);
         return;
       case MessageType.readIndexResponse:
-        this.#readStates.push({ context: message.context, index: message.reject ? -1 : message.index });
+        this.#handleReadIndexResponse(message);
         return;
     }
   }
@@ -1016,8 +1016,29 @@ export class Raft {
   }
 
   #admitRead(from: ReplicaId, context: number): void {
+    // A follower's request has this term (see step), and was sent after its reads began. For those reads it proves as much
+    // as that follower's answer to a heartbeat.
+    if (from !== this.id && this.#members.isQuorum(this.id, from)) {
+      this.#answerRead(from, context, this.#log.commit);
+      this.#resumeProbe(from);
+      return;
+    }
     this.#reads.push({ from, context, index: this.#log.commit, round: this.#readRound + 1 });
     this.#readRoundDue = true;
+  }
+
+  /** A follower in probe may lack entries that its read waits for. Without this, it would get them after the next heartbeat. */
+  #resumeProbe(follower: ReplicaId): void {
+    const member = this.#members.get(follower);
+    if (member?.state !== ProgressState.probe) return;
+    member.paused = false;
+    this.#sendSoon(member);
+  }
+
+  #handleReadIndexResponse(answer: Message): void {
+    this.#readStates.push({ context: answer.context, index: answer.reject ? -1 : answer.index });
+    // A read index is a committed entry of the leader's term. A log with that entry is equal to the leader's up to it (I3).
+    if (!answer.reject && this.#log.matches(answer.index, answer.term)) this.#log.commitTo(answer.index);
   }
 
   #admitEarlyReads(): void {

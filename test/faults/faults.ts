@@ -64,6 +64,27 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/raft/group.test.ts',
     test: 'stops on an append that would replace a committed entry (I10)',
   },
+  'read-for-any-follower': {
+    source: 'raft/raft.ts',
+    from: 'this.#members.isQuorum(this.id, from)',
+    to: 'true',
+    file: 'test/raft/follower-reads.test.ts',
+    test: 'a deposed leader of five voters serves no read of its last follower',
+  },
+  'read-without-outgoing': {
+    source: 'raft/progress.ts',
+    from: 'isMajority(this.#outgoing, a, b)',
+    to: 'true',
+    file: 'test/raft/follower-reads.test.ts',
+    test: 'a read at a follower waits for heartbeats: a voter of the incoming half only',
+  },
+  'read-commits-any-entry': {
+    source: 'raft/raft.ts',
+    from: 'this.#log.matches(answer.index, answer.term)',
+    to: 'answer.index <= this.#log.lastIndex()',
+    file: 'test/raft/follower-reads.test.ts',
+    test: 'an answer does not commit the entry of another leader at its index',
+  },
   'write-after-failure': {
     source: 'src/storage/durable-writer.ts',
     from: 'this.failed = error;',
