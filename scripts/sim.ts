@@ -51,8 +51,9 @@ async function many(): Promise<number> {
   return (summary.findings.length > 0) === (mutant !== undefined) ? 0 : 1;
 }
 
-function describe({ seeds, steps, acks, reads, repeated, convergeTicksMax, faults, findings }: FarmSummary): string {
+function describe({ seeds, steps, acks, reads, readCases, repeated, convergeTicksMax, faults, findings }: FarmSummary): string {
   const injected = Object.entries(faults).sort().map(([fault, count]) => `${fault} ${count}`).join(', ');
+  const cases = Object.entries(readCases).map(([name, count]) => `${name} ${count}`).join(', ');
   return `${seeds} seeds, ${steps} steps, ${acks} acknowledged, ${reads} linearizable reads, ${findings.length} violations; ` +
-    `${repeated} seeds repeated; converged within ${convergeTicksMax} ticks; faults: ${injected}`;
+    `${repeated} seeds repeated; converged within ${convergeTicksMax} ticks; reads at followers: ${cases}; faults: ${injected}`;
 }

@@ -25,6 +25,8 @@ export interface FarmSummary {
   readonly steps: number;
   readonly acks: number;
   readonly reads: number;
+  /** Checked reads at followers, by ReadCase. */
+  readonly readCases: Readonly<Record<string, number>>;
   /** Seeds that ran a second time and came out the same. */
   readonly repeated: number;
   readonly convergeTicksMax: number;
@@ -56,6 +58,7 @@ export interface WorkerReport {
 export async function runFarm(options: FarmOptions): Promise<FarmSummary> {
   const { from, seeds, mutant, stopAtViolation = false, onProgress } = options;
   const faults: Record<string, number> = {};
+  const readCases: Record<string, number> = {};
   const findings: Finding[] = [];
   const sum = { seeds: 0, steps: 0, acks: 0, reads: 0, repeated: 0, convergeTicksMax: 0 };
   const stride = Math.max(1, Math.min(availableParallelism(), seeds));
@@ -67,6 +70,7 @@ export async function runFarm(options: FarmOptions): Promise<FarmSummary> {
     sum.reads += result.reads;
     sum.convergeTicksMax = Math.max(sum.convergeTicksMax, result.convergeTicks);
     for (const [fault, count] of Object.entries(result.faults)) faults[fault] = (faults[fault] ?? 0) + count;
+    for (const [name, count] of Object.entries(result.readCases)) readCases[name] = (readCases[name] ?? 0) + count;
     if (result.violation !== null) findings.push({ seed: result.seed, violation: result.violation });
     if (repeatedHash !== null) sum.repeated += 1;
     if (repeatedHash !== null && repeatedHash !== result.hash) findings.push({ seed: result.seed, violation: 'two runs of this seed differ' });
@@ -90,5 +94,5 @@ export async function runFarm(options: FarmOptions): Promise<FarmSummary> {
         }),
     ),
   );
-  return { ...sum, faults, findings: findings.sort((a, b) => a.seed - b.seed) };
+  return { ...sum, faults, readCases, findings: findings.sort((a, b) => a.seed - b.seed) };
 }

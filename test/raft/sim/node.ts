@@ -58,6 +58,8 @@ export interface World {
   leaves(node: SimNode, message: Message): void;
   /** The leader of `group` on `node` has just applied its own removal. */
   leaderRemoved(node: SimNode, group: GroupId): void;
+  /** The leader of `group` has just applied a joint configuration. */
+  jointEntered(group: GroupId): void;
   trace(text: () => string): void;
 }
 
@@ -325,6 +327,7 @@ export class SimNode {
           this.#world.trace(() => `${this.id} group ${group}: membership ${JSON.stringify(conf)} at ${entry.index}`);
           const isVoter = [...conf.voters, ...conf.votersOutgoing].includes(this.replica(group));
           if (!isVoter && own()?.host.isLeader(group) === true) this.#world.leaderRemoved(this, group);
+          if (conf.votersOutgoing.length > 0 && own()?.host.isLeader(group) === true) this.#world.jointEntered(group);
         },
         restored: (group, meta) => {
           this.life?.states.set(group, storage.log(group).state);

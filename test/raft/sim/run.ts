@@ -15,10 +15,11 @@ import type { State } from './history.ts';
 import { EMPTY_STATE, expect, History, Violation } from './history.ts';
 import { foundedTable, Memberships } from './memberships.ts';
 import { Jumps } from './jumps.ts';
-import type { Mutant } from './mutants.ts';
+import { answeringAnyFollower, type Mutant } from './mutants.ts';
 import { CLEAR, Network } from './network.ts';
 import type { World } from './node.ts';
 import { founded, proposal, SimNode } from './node.ts';
+import { ReadCases, type ReadCase } from './read-cases.ts';
 import { anySlowness, runSlowness, type Slowness } from './slow-parts.ts';
 import { leaderOf } from './steward.ts';
 
@@ -37,6 +38,7 @@ export interface RunResult {
   readonly steps: number;
   readonly acks: number;
   readonly reads: number;
+  readonly readCases: Readonly<Record<ReadCase, number>>;
   readonly applies: number;
   /** Ticks that convergence took once the faults had stopped. */
   readonly convergeTicks: number;
@@ -51,12 +53,15 @@ const NODES_MAX = 6;
 const DNS_MS = 30_000;
 /** Time for the links of a restarted node, and for leaders to leave a half-linked one. */
 const RELINK_TICKS = 60;
+/** Time in which a leader without a majority steps down: two quorum checks. */
+const DEPOSED_TICKS = 32;
 /** The default timeout of a request. */
 const REQUEST_TICKS = 100;
 
 /** Runs one seed to its end or to the first violation. */
 export function runSeed(options: RunOptions): RunResult {
-  return new Run(options).result();
+  const run = (): RunResult => new Run(options).result();
+  return options.mutant === 'answer-any-follower' ? answeringAnyFollower(run) : run();
 }
 
 class Run {
@@ -71,6 +76,7 @@ class Run {
   readonly #memberships: Memberships;
   readonly #jumps: Jumps;
   readonly #world: World;
+  readonly #readCases: ReadCases;
   readonly #groups: GroupId[] = [];
   /** With the table's own. */
   readonly #all: GroupId[] = [];
@@ -110,8 +116,11 @@ class Run {
         if (this.#stormy && odds > 0 && chance.yes(odds)) this.#blink(node);
       },
       leaderRemoved: (node, group) => this.#leaderRemoved(node, group),
+      // A joint configuration is brief: few random reads would meet it.
+      jointEntered: (group) => this.#clock.after(0, () => this.#readEverywhere(group)),
       trace: (text) => trace?.(`${this.#clock.now.toFixed(2).padStart(10)} ${text()}`),
     };
+    this.#readCases = new ReadCases(this.#world);
     // Not every run knows every fault: some bugs show only where others do not interfere.
     const knows = (odds: number): number => (chance.yes(0.6) ? odds : 0);
     this.#odds = {
@@ -131,6 +140,7 @@ class Run {
       this.#found();
       if (this.#slowness === undefined) this.#storm(this.#chance.int(200, 360));
       this.#calm();
+      if (this.#slowness === undefined && this.#chance.yes(0.5)) this.#deposeLeader();
       if (this.#slowness === undefined && this.#chance.yes(0.3)) this.#halfLinks();
       if (this.#slowness !== undefined || this.#chance.yes(0.3)) this.#slowPart(this.#slowness ?? anySlowness(this.#chance));
       this.#slowLinks();
@@ -140,7 +150,7 @@ class Run {
     }
     const { acks, reads, applies } = this.#history;
     const faults = { ...this.#faults, ...this.#network.counts, changes: this.#memberships.changes, jumps: this.#jumps.count };
-    return { seed: this.#seed, hash: this.#clock.hash >>> 0, steps: this.#clock.steps, acks, reads, applies, convergeTicks: this.#convergeTicks, faults, violation };
+    return { seed: this.#seed, hash: this.#clock.hash >>> 0, steps: this.#clock.steps, acks, reads, readCases: this.#readCases.counts, applies, convergeTicks: this.#convergeTicks, faults, violation };
   }
 
   // --- phases -----------------------------------------------------------------------------------------------------
@@ -172,6 +182,7 @@ class Run {
       // A group with one voter, which self-removals leave, has nothing but the clock of one node.
       if (this.#odds.selfRemoval === 0) this.#jumps.tick();
       this.#work(this.#chance.int(0, 6));
+      if (this.#chance.yes(0.3)) this.#read(TOPOLOGY_GROUP);
       this.#runFor(TICK_MS);
     }
   }
@@ -210,6 +221,37 @@ class Run {
         this.#history.settled(group, state, replica);
       }
     }
+  }
+
+  /**
+   * In a sound cluster, a leader and one other node are cut off, while every node reads. Only the other side sees the links
+   * go down, so it may elect a leader and commit writes before the old leader steps down.
+   */
+  #deposeLeader(): void {
+    // Only the topology group has five voters, or a learner for long.
+    const group = this.#chance.yes(0.7) ? TOPOLOGY_GROUP : (this.#chance.pick(this.#groups) ?? 0);
+    const nodes = [...this.#nodes.values()];
+    const leader = leaderOf(this.#world, group)?.node;
+    const companion = this.#chance.pick(nodes.filter((node) => node !== leader));
+    if (leader === undefined || companion === undefined) return;
+    const isolated = [leader, companion];
+    const others = nodes.filter((node) => !isolated.includes(node));
+    this.#count('isolatedLeaders');
+    this.#world.trace(() => `--- group ${group}: leader ${leader.id} and ${companion.id} are cut off`);
+    for (const other of others) {
+      for (const { id } of isolated) {
+        this.#network.cut(id, other.id, Infinity);
+        this.#network.cut(other.id, id, Infinity);
+        other.host?.peerDown(id);
+      }
+    }
+    for (let tick = 0; tick < DEPOSED_TICKS; tick++) {
+      this.#propose(group, () => {});
+      this.#readEverywhere(group);
+      this.#runFor(TICK_MS);
+    }
+    for (const other of others) for (const { id } of isolated) other.host?.peerUp(id);
+    this.#calm();
   }
 
   /** In a sound cluster, a node restarts at a new address. Then one link fails for good. */
@@ -371,13 +413,20 @@ class Run {
     const life = node?.life;
     if (node === undefined || life == null || node.pausedUntil > this.#clock.now) return;
     const floor = this.#history.floor(group);
+    const countCase = this.#readCases.begin(group, node);
     life.host.readIndex(group, (index) => {
-      if (node.life !== life || life.outcast || index < 0) return;
+      if (node.life !== life || life.outcast) return;
+      countCase(index >= 0);
+      if (index < 0) return;
       const applied = life.host.status(group)?.applied ?? 0;
       expect(index <= applied, `group ${group}: read answered at ${index}, but only ${applied} is applied`);
       this.#history.read(group, floor, life.states.get(group) ?? EMPTY_STATE);
       answered();
     });
+  }
+
+  #readEverywhere(group: GroupId): void {
+    for (const node of this.#nodes.values()) this.#read(group, node);
   }
 
   // --- faults -----------------------------------------------------------------------------------------------------

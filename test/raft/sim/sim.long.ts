@@ -6,15 +6,16 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { runFarm, violations } from './farm.ts';
 import { MUTANTS } from './mutants.ts';
+import { READ_CASES } from './read-cases.ts';
 
 const SEEDS = Number(process.env['SIM_SEEDS'] ?? 300);
 const FROM = Number(process.env['SIM_FROM'] ?? 1);
 const MUTANT_SEEDS = 1000;
-const FAULTS = ['crashes', 'cuts', 'partitions', 'resets', 'jumps', 'transfers', 'wipes', 'rots', 'rollbacks', 'joins', 'drains', 'removals', 'selfRemovals', 'newAddresses', 'halfLinks', 'slowParts', 'changes', 'refused', 'dropped', 'duplicated'];
+const FAULTS = ['crashes', 'cuts', 'partitions', 'resets', 'jumps', 'transfers', 'wipes', 'rots', 'rollbacks', 'joins', 'drains', 'removals', 'selfRemovals', 'newAddresses', 'halfLinks', 'isolatedLeaders', 'slowParts', 'changes', 'refused', 'dropped', 'duplicated'];
 
 describe('simulated clusters', () => {
   it(`keep every invariant over ${SEEDS} seeds of faults, and converge when the faults stop`, async () => {
-    const { findings, seeds, acks, repeated, faults } = await runFarm({ from: FROM, seeds: SEEDS });
+    const { findings, seeds, acks, repeated, faults, readCases } = await runFarm({ from: FROM, seeds: SEEDS });
     assert.equal(findings.length, 0, violations(findings));
     assert.equal(seeds, SEEDS);
     // Seeds that do nothing would violate nothing.
@@ -22,6 +23,7 @@ describe('simulated clusters', () => {
     if (SEEDS < 100) return;
     assert.ok(repeated > 0);
     for (const fault of FAULTS) assert.ok((faults[fault] ?? 0) > 0, `no ${fault} happened`);
+    for (const name of READ_CASES) assert.ok((readCases[name] ?? 0) > SEEDS, `only ${readCases[name]} reads in the case ${name}`);
   });
 
   for (const mutant of MUTANTS) {
