@@ -14,6 +14,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
     path: '../bench/programs',
     names: [
+      'call-cpu',
       'cost',
       'gateway',
       'live',

@@ -17,6 +17,8 @@ export interface Asking {
 interface ChatOptions {
   /** Messages that the program already has. */
   readonly length?: number;
+  /** Of its first message, and even. A message's number decides its text. */
+  readonly firstNumber?: number;
   /** Sent with each call. */
   readonly headers?: Readonly<Record<string, string>>;
 }
@@ -30,31 +32,37 @@ export class WrongAnswer extends Error {
   }
 }
 
-/** All conversations have the same messages. */
-const texts: string[] = [];
+/** Messages of the conversations that begin with the number 0. */
+const sharedTexts: string[] = [];
 
 export class Chat {
   /** Messages so far. */
   length: number;
   readonly #baseUrls: readonly string[];
   readonly #headers: Readonly<Record<string, string>>;
+  readonly #firstNumber: number;
+  readonly #texts: string[];
   #calls = 0;
 
   /** The calls go to each URL in turn, as behind a load balancer. */
-  constructor(baseUrls: readonly string[], { length = 0, headers = {} }: ChatOptions = {}) {
+  constructor(baseUrls: readonly string[], options: ChatOptions = {}) {
+    const { length = 0, firstNumber = 0, headers = {} } = options;
     this.#headers = {
       'content-type': 'application/json',
       authorization: `Bearer ${KEY}`,
       ...headers,
     };
     this.#baseUrls = baseUrls;
+    this.#firstNumber = firstNumber;
+    this.#texts = firstNumber === 0 ? sharedTexts : [];
     this.length = length;
   }
 
   /** Resolves to the milliseconds until the first token and until the end. */
   async ask(asking: Asking): Promise<{ first: number; end: number }> {
     const { isWhole, stream, onFirstToken, answerBytes = MESSAGE_BYTES } = asking;
-    while (texts.length <= this.length) texts.push(messageAt(texts.length));
+    const texts = this.#texts;
+    while (texts.length <= this.length) texts.push(messageAt(this.#firstNumber + texts.length));
     const messages = texts.slice(isWhole ? 0 : this.length, this.length + 1).join();
     const body = Buffer.from(`{"model":"${MODEL}","messages":[${messages}],"stream":${stream}}`);
     const url = `${this.#baseUrls[this.#calls++ % this.#baseUrls.length]}/chat/completions`;
@@ -69,7 +77,8 @@ export class Chat {
     }
     const end = performance.now() - start;
     const said = [...text.matchAll(/"content":"([^"]*)"/g)].map(([, piece]) => piece).join('');
-    if (said !== textOf(this.length + 1, answerBytes) || (stream && !text.includes('[DONE]')))
+    const expected = textOf(this.#firstNumber + this.length + 1, answerBytes);
+    if (said !== expected || (stream && !text.includes('[DONE]')))
       throw new WrongAnswer(url, answer.statusCode, text);
     this.length += 2;
     return { first, end };
