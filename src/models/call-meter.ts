@@ -123,8 +123,12 @@ export class CallMeter {
   async unmeasured(): Promise<Usage> {
     const { model, isAside } = this.#call;
     const read = await this.#parts.upstream.reader;
-    const fields = { id: this.id, model, at: new Date().toISOString() };
-    return read(isAside ? fields : { ...fields, version: 0 }, isAside);
+    const fields = { id: this.id, model };
+    const report = read(isAside ? fields : { ...fields, version: 0 }, isAside);
+    const { details } = report;
+    return details === undefined
+      ? report
+      : { ...report, details: { ...details, atMs: Date.now() } };
   }
 
   /** The call's record. `version` is the window's if a whole one was sent, else null. */

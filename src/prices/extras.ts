@@ -5,7 +5,7 @@
  */
 import { asObject, isObject, listIn, stringFrom, type JsonObject } from '../base/json.ts';
 import { MODES, PAID_COUNTS, snakeCase, TOKEN_COUNT, TOOL_COUNT } from '../messages/usage-names.ts';
-import type { Units } from './read-usage.ts';
+import type { Units } from './usage-shape.ts';
 import { UNFINISHED } from './unfinished.ts';
 
 /** Marks a pass whose extras need rates. A pass of release 0.2.0 lacks it, and keeps its price. */

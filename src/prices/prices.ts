@@ -16,8 +16,9 @@ import {
   type Usage,
 } from '../contexts/index.ts';
 import { extrasIn, HAS_EXTRAS, TIER, UNLISTED } from './extras.ts';
-import { providerId, type PricePackage, type Units } from './read-usage.ts';
+import { providerId } from './read-usage.ts';
 import { isFinal, UNFINISHED } from './unfinished.ts';
+import type { PricePackage, Units } from './usage-shape.ts';
 
 const MODELS_MAX = 10_000;
 const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;

@@ -3,15 +3,10 @@
  * read the providers' shapes. This file adds the frameworks' shapes, and what a provider charges
  * beside the counts that the package reads.
  */
-import type * as GenaiPrices from '@pydantic/genai-prices';
 import { isObject, numberFrom, type JsonObject } from '../base/json.ts';
+import { LruCache } from '../base/lru-cache.ts';
 import { respelled } from '../messages/gemini-spelling.ts';
-
-export type PricePackage = typeof GenaiPrices;
-type Extractor = GenaiPrices.UsageExtractor;
-
-/** Counts by the names of genai-prices. Each includes its more specific ones. */
-export type Units = Readonly<Record<string, number>>;
+import { Shape, type Extractor, type PricePackage, type Units } from './usage-shape.ts';
 
 /** One pass of a model over a prompt. `model`: '' for that of the call. */
 export interface ReadPass {
@@ -98,6 +93,10 @@ const OTHER_EXTRACTORS = OTHER_SHAPES.map((shape): Extractor => {
   return { api_flavor: 'default', model_path: 'model', root: 'usage', mappings };
 });
 
+const PROVIDERS_MAX = 64;
+/** Cache of `shapesOf`, by provider. The package's table never changes. */
+const SHAPES = new LruCache<readonly Shape[]>(PROVIDERS_MAX, () => 1);
+
 const INPUT_DETAILS = ['prompt_tokens_details', 'input_tokens_details', 'input_token_details'];
 const OUTPUT_DETAILS = [
   'completion_tokens_details',
@@ -150,7 +149,7 @@ export function readUsage(
     .filter(({ type }) => SIDE_PASSES.includes(type));
   const passes = [usage, ...side].map((pass, i) => ({
     model: i > 0 && typeof pass['model'] === 'string' ? pass['model'] : '',
-    units: withDetails(unitsOf(prices, provider, pass), pass),
+    units: withDetails(unitsOf(shapesOf(prices, provider), pass), pass),
   }));
   // A `raw` in a shape of its own may be read only in part.
   const isLacking = (name: string) => !inner?.[0]?.units[name] && passes[0]?.units[name];
@@ -169,23 +168,35 @@ function completed(raw: JsonObject, outer: JsonObject): JsonObject {
   return { ...raw, input_tokens, output_tokens: outer['output_tokens'] };
 }
 
-/** The reading with the most units. Of equal ones, the provider's own extractor wins. */
-function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Units {
+/** The shapes in which a provider's usage may come, its own first. */
+function shapesOf(prices: PricePackage, provider: string): readonly Shape[] {
+  const known = SHAPES.get(provider);
+  if (known !== undefined) return known;
   const extractorsOf = (id: string) => prices.findProvider({ providerId: id })?.extractors ?? [];
-  const extractors = [
+  const extractors = new Set([
     // Cohere's `tokens` include those that it does not charge.
     ...extractorsOf(provider).filter(({ api_flavor }) => api_flavor !== 'tokens'),
     ...COMMON_APIS.flatMap(([id, api]) => extractorsOf(id).filter((of) => of.api_flavor === api)),
     ...OTHER_EXTRACTORS,
-  ];
+  ]);
+  const shapes = [...extractors].map((extractor) => new Shape(prices, extractor));
+  SHAPES.keep(provider, shapes);
+  return shapes;
+}
+
+/** The reading with the most units. Of equal ones, the earlier shape wins. */
+function unitsOf(shapes: readonly Shape[], given: JsonObject): Units {
   const usage =
     'prompt_token_count' in given ? JSON.parse(respelled(JSON.stringify(given))) : given;
   let best: Units = {};
-  for (const extractor of new Set(extractors)) {
-    if (!mayRead(extractor, usage)) continue;
-    const units = extract(prices, extractor, usage);
-    if (sizeOf(units) > sizeOf(best) && (units['input_tokens'] || !best['input_tokens']))
+  let bestSize = 0;
+  for (const shape of shapes) {
+    if (shape.mostUnitsIn(usage) <= bestSize) continue;
+    const units = shape.read(usage);
+    if (sizeOf(units) > bestSize && (units['input_tokens'] || !best['input_tokens'])) {
       best = units;
+      bestSize = sizeOf(units);
+    }
   }
   if ('promptTokenCount' in usage) return withOtherModels(best, usage);
   const { input_tokens: input = 0, output_tokens: output = 0 } = best;
@@ -222,31 +233,6 @@ function withOtherModels(units: Units, usage: JsonObject): Units {
     ...(once > 0 && total === input + once && { output_tokens: once }),
     ...(typeof written === 'number' && written > 0 && { cache_write_tokens: written }),
   };
-}
-
-/** False if `extract` would find nothing. The package says so by an exception, which is slow. */
-function mayRead({ root, mappings }: Extractor, usage: JsonObject): boolean {
-  if (Array.isArray(root) && root.length > 1) return true;
-  const has = ({ path }: Extractor['mappings'][number]): boolean => {
-    const first = Array.isArray(path) ? path[0] : path;
-    return typeof first !== 'string' || first in usage;
-  };
-  return mappings.some(has);
-}
-
-/** Empty if the object has another shape. */
-function extract(prices: PricePackage, extractor: Extractor, usage: JsonObject): Units {
-  // The root is a path in the whole response.
-  const [first, ...below] = [extractor.root].flat();
-  const root = ['usage', ...(first === 'usage' ? below : [])];
-  const extractors = [{ ...extractor, root, api_flavor: 'default' }];
-  const provider = { id: '', name: '', api_pattern: '', models: [], extractors };
-  try {
-    // Anthropic's extractor needs the output, which the start of a stream may lack.
-    return prices.extractUsage(provider, { usage: { output_tokens: 0, ...usage } }).usage as Units;
-  } catch {
-    return {};
-  }
 }
 
 function sizeOf(units: Units): number {

@@ -6,8 +6,9 @@ import { closed, invalid, shorten, type ValueOf } from '../base/validation.ts';
 import { USAGE_TOKENS_MAX, type Pass, type Usage } from '../contexts/index.ts';
 import { extrasOfCall, withExtras } from './extras.ts';
 import { loadPricePackage } from './prices.ts';
-import { providerId, readUsage, type PricePackage, type ReadPass } from './read-usage.ts';
+import { providerId, readUsage, type ReadPass } from './read-usage.ts';
 import { UNFINISHED } from './unfinished.ts';
+import type { PricePackage } from './usage-shape.ts';
 
 const NAME_CHARS_MAX = 256;
 const URL_CHARS_MAX = 2048;
