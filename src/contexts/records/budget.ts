@@ -118,9 +118,15 @@ export function learnCost(reports: readonly UsageSample[], calibration: number, 
     }
   }
   // Among equally good factors the one nearest to the present one wins.
-  factors.sort((a, b) => Math.abs(a - calibration) - Math.abs(b - calibration) || a - b);
+  const isNearer = (a: number, b: number): boolean => (Math.abs(a - calibration) - Math.abs(b - calibration) || a - b) < 0;
   let factor = calibration;
-  for (const candidate of factors) if (disagreement(reports, candidate) < disagreement(reports, factor)) factor = candidate;
+  let least = disagreement(reports, factor);
+  for (const candidate of factors) {
+    const own = disagreement(reports, candidate);
+    if (own > least || (own === least && !isNearer(candidate, factor))) continue;
+    factor = candidate;
+    least = own;
+  }
   const fixedTokens = median(fixedParts(reports, factor));
   if (fixedTokens >= 0) return { calibration: factor, fixedTokens };
   // Less was charged than the factor alone explains: there is no fixed part, and the factor is lower.
@@ -148,12 +154,23 @@ function fixedParts(reports: readonly UsageSample[], calibration: number): numbe
 function disagreement(reports: readonly UsageSample[], calibration: number): number {
   const parts = fixedParts(reports, calibration);
   const middle = median(parts);
-  return parts.map((part) => Math.abs(part - middle)).sort((a, b) => a - b)[parts.length >> 1] ?? 0;
+  return ranked(parts.map((part) => Math.abs(part - middle)), parts.length >> 1);
 }
 
 /** Of two in the middle the lower: the next report corrects a cost that is too low, while a cut costs the prompt cache. */
 function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[(values.length - 1) >> 1] ?? 0;
+  return ranked(values, (values.length - 1) >> 1);
+}
+
+/** The value that sorting would put at index `rank`. Each sort allocates a kilobyte, and a report needs dozens. */
+function ranked(values: readonly number[], rank: number): number {
+  let found: number | undefined;
+  for (const value of values) {
+    let smaller = 0;
+    for (const other of values) if (other < value) smaller++;
+    if (smaller <= rank) found = Math.max(found ?? value, value);
+  }
+  return found ?? 0;
 }
 
 export type Strategy = 'last_n' | 'skip_parts' | 'manual' | 'summary';
