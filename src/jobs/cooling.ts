@@ -70,7 +70,7 @@ export interface CoolingOptions {
   readonly idle: IdleContexts;
   /** The groups led here whose contexts are to cool now. Asked again before each batch. */
   readonly groups: () => readonly number[];
-  /** A pass ends once about so many bytes have left. */
+  /** A pass ends once about so many bytes have left or wait to leave. Asked again after each batch. */
   readonly bytesMax?: () => number;
   readonly node?: Pick<ClusterNode, 'canResume' | 'resume'>;
   readonly idleMs: number;
@@ -134,27 +134,30 @@ export class Cooling {
     for (const [context, { at }] of this.#refused) {
       if (performance.now() > at + 2 * REFUSED_MS) this.#refused.delete(context);
     }
-    await this.#storeDue(bytesMax?.() ?? null);
+    await this.#storeDue();
   }
 
-  /** Stops once about `bytesMax` wait for the grace. */
-  async #storeDue(bytesMax: number | null): Promise<void> {
-    const { groups, idle, idleMs, now } = this.#options;
+  async #storeDue(): Promise<void> {
+    const { groups, idle, idleMs, now, bytesMax } = this.#options;
     const size = this.#waitingSize;
-    const isEnough = (): boolean =>
-      size.rows >= WAITING_ROWS_MAX || (bytesMax !== null && size.bytes >= bytesMax);
+    const uncoveredBytes = (): number => (bytesMax?.() ?? Infinity) - size.bytes;
+    // The budget never grows. Rows that leave during a slow pass would otherwise make room for more.
+    let budgetBytes = uncoveredBytes();
+    const isEnough = (): boolean => size.rows >= WAITING_ROWS_MAX || budgetBytes <= 0;
     if (groups().length === 0 || isEnough()) return;
     const idleBefore = Math.floor(now() - idleMs);
     const batch: string[] = [];
-    let batchSize = bytesMax === null ? BATCH_CONTEXTS : FIRST_BATCH_CONTEXTS;
+    let batchSize = bytesMax === undefined ? BATCH_CONTEXTS : FIRST_BATCH_CONTEXTS;
     for await (const context of idle(groups(), idleBefore, (id) => this.#isPutOff(id))) {
       if (batch.push(context) < batchSize) continue;
+      const bytesBefore = size.bytes;
       await this.#storeAll(batch.splice(0), idleBefore);
-      await this.#releaseSettled();
-      if (this.job.isClosed || groups().length === 0 || isEnough()) return;
-      if (bytesMax === null) continue;
+      const storedBytes = size.bytes - bytesBefore;
       const averageBytes = Math.max(1, size.bytes / Math.max(1, this.#waiting.size));
-      batchSize = Math.min(BATCH_CONTEXTS, 2 * batchSize, (bytesMax - size.bytes) / averageBytes);
+      await this.#releaseSettled();
+      budgetBytes = Math.min(budgetBytes - storedBytes, uncoveredBytes());
+      if (this.job.isClosed || groups().length === 0 || isEnough()) return;
+      batchSize = Math.min(BATCH_CONTEXTS, 2 * batchSize, budgetBytes / averageBytes);
     }
     await this.#storeAll(batch, idleBefore);
   }
