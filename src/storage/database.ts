@@ -1,6 +1,6 @@
 /** LevelDB as this room uses it: how it is opened, corruption as a value, and reads in batches. */
 import { readdir, rm, stat, truncate } from 'node:fs/promises';
-import { join } from 'node:path';
+import { extname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Level } from 'level';
 
@@ -16,8 +16,8 @@ declare module 'level' {
 type Resource = Parameters<Level['attachResource']>[0];
 type Pair = [key: Uint8Array, value: Uint8Array];
 
-/** Above this, logs are not worth a list of all files. */
-const LARGE_BYTES = 1024 ** 3;
+/** Above this, logs and temporary tables are not worth a list of all files. */
+export const LARGE_BYTES = 1024 ** 3;
 const ROWS_PER_READ = 1000;
 const READ_AHEAD_BYTES = 1024 * 1024;
 const POLL_MS = 5;
@@ -139,10 +139,15 @@ export async function openDatabase(location: string, options: OpenOptions): Prom
 export async function sizeOf(db: Database): Promise<number> {
   const tables = await db.approximateSize(Uint8Array.of(0), Uint8Array.of(0xff));
   if (tables > LARGE_BYTES) return tables;
-  const logs = (await readdir(db.location)).filter((name) => name.endsWith('.log'));
-  // One that is gone by now is in a table.
-  const sizes = await Promise.all(logs.map((name) => stat(join(db.location, name)).then(({ size }) => size, () => 0)));
-  return sizes.reduce((sum, size) => sum + size, tables);
+  return tables + (await sizeOfFiles(db, ['.log']));
+}
+
+/** Bytes of the database's files with these extensions. */
+export async function sizeOfFiles(db: Database, extensions: readonly string[]): Promise<number> {
+  const names = (await readdir(db.location)).filter((name) => extensions.includes(extname(name)));
+  // One that is gone by now is in another table.
+  const sizes = await Promise.all(names.map((name) => stat(join(db.location, name)).then(({ size }) => size, () => 0)));
+  return sizes.reduce((sum, size) => sum + size, 0);
 }
 
 /** Bytes of a level's tables, rounded to mebibytes. */

@@ -5,7 +5,7 @@
 import { open, rename, rm, stat } from 'node:fs/promises';
 import { randomFillSync } from 'node:crypto';
 import { join } from 'node:path';
-import { sizeOf, type Database } from './database.ts';
+import { LARGE_BYTES, sizeOf, sizeOfFiles, type Database } from './database.ts';
 import { measureVolume, RESTING_UPPER_LEVEL_BYTES, type VolumeLimits } from './volume.ts';
 
 /** 'soft': refuse new data. 'hard': stop writing; final once the ballast is released. */
@@ -28,6 +28,8 @@ const STEP_BYTES = 1024 * 1024;
 const WANTED_BYTES_MIN = 64 * 1024 * 1024;
 /** Tables that a usual compaction of a lower level writes before it deletes any. */
 const COMPACTION_TABLES = 12;
+/** LevelDB's own size is approximate, so its files can exceed that a little for good. */
+const TEMPORARY_BYTES_MIN = 1024 * 1024;
 
 export class DiskSpace {
   state: SpaceState = 'ok';
@@ -35,12 +37,16 @@ export class DiskSpace {
   totalBytes = 0;
   /** Size of LevelDB's files. */
   dataBytes = 0;
+  /** Output of a running compaction, and obsolete tables. Measured only while the disk is short and the database is not large. */
+  temporaryBytes = 0;
   private readonly directory: string;
   private readonly ballast: string;
   private readonly options: DiskSpaceOptions & { limits: VolumeLimits };
   private readonly db: Database;
   private timer: NodeJS.Timeout | null = null;
   private isReleased = false;
+  /** As of the last `measure`. */
+  private missingWithoutTemporary = 0;
 
   constructor(directory: string, db: Database, options: DiskSpaceOptions & { limits: VolumeLimits }) {
     this.db = db;
@@ -69,7 +75,20 @@ export class DiskSpace {
   async measure(): Promise<void> {
     await this.db.measureLevels();
     this.refresh();
+    const roomBytes = this.missingBytes > 0 && this.dataBytes <= LARGE_BYTES ? await this.measureRoom() : null;
     this.dataBytes = await sizeOf(this.db);
+    const surplusBytes = roomBytes === null ? 0 : roomBytes - this.freeBytes - this.dataBytes;
+    this.temporaryBytes = surplusBytes < TEMPORARY_BYTES_MIN ? 0 : surplusBytes;
+    this.missingWithoutTemporary = Math.max(0, this.missingBytes - this.temporaryBytes);
+  }
+
+  /** Free space plus LevelDB's files. No compaction changes this sum. */
+  private async measureRoom(): Promise<number> {
+    const freeBefore = this.freeBytes;
+    const fileBytes = await sizeOfFiles(this.db, ['.ldb', '.log']);
+    this.refresh();
+    // Files grow and vanish while they are listed. Too much room only delays cooling until the next measurement.
+    return fileBytes + Math.max(freeBefore, this.freeBytes);
   }
 
   /** Measures the volume, without a call to LevelDB. */
@@ -137,6 +156,11 @@ export class DiskSpace {
   get missingBytes(): number {
     const wanted = Math.max(this.totalBytes / 4, this.options.freeSoftBytes + this.totalBytes / 16, WANTED_BYTES_MIN);
     return Math.max(0, wanted - this.freeBytes);
+  }
+
+  /** The missing bytes that only deleting rows can free. The space of temporary tables returns without that. */
+  get lastingMissingBytes(): number {
+    return Math.min(this.missingBytes, this.missingWithoutTemporary);
   }
 
   async releaseBallast(): Promise<void> {

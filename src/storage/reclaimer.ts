@@ -69,7 +69,7 @@ export class Reclaimer {
 
   /** Bytes of rows that should leave this node, beyond those that only wait for a sweep. */
   get excessBytes(): number {
-    const { missingBytes } = this.#parts.disk;
+    const missingBytes = this.#parts.disk.lastingMissingBytes;
     if (missingBytes === 0) return 0;
     const needed = this.#isSweeping
       ? Math.min(missingBytes, this.#missingBeforeSlice)
@@ -98,6 +98,7 @@ export class Reclaimer {
   async #run(): Promise<void> {
     const { disk } = this.#parts;
     while (await this.job.pause(POLL_MS)) {
+      await this.#deleteObsoleteTables();
       if (!this.#isDue()) continue;
       this.#isSweeping = true;
       try {
@@ -111,12 +112,24 @@ export class Reclaimer {
     }
   }
 
+  /**
+   * LevelDB keeps a table that was being read at the end of its compaction until the next one. If
+   * only such tables make the disk short, nothing cools, so no sweep would delete them.
+   */
+  async #deleteObsoleteTables(): Promise<void> {
+    const { db, disk, hasSnapshots } = this.#parts;
+    if (disk.temporaryBytes === 0 || disk.lastingMissingBytes > 0) return;
+    if (hasSnapshots() || !disk.canCompact()) return;
+    await db.flush();
+    await disk.measure();
+  }
+
   /** False if it had to stop early. */
   async #sweep(space: GroupSpace): Promise<boolean> {
     const { disk, groups, hasSnapshots } = this.#parts;
     const end = Math.max(...groups.keys()) + 1;
     for (let from = 0; from < end;) {
-      this.#missingBeforeSlice = disk.missingBytes;
+      this.#missingBeforeSlice = disk.lastingMissingBytes;
       while (hasSnapshots() && !this.job.isClosed) await this.job.pause(POLL_MS);
       if (this.job.isClosed || !disk.canCompact()) return false;
       const to = await this.#sliceEnd(space, from, end);
