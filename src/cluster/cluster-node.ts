@@ -6,9 +6,9 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import type { StateMachine } from '../../raft/ports.ts';
-import type { GroupId } from '../../raft/types.ts';
+import type { GroupId, NodeId } from '../../raft/types.ts';
 import type { Config } from '../config/config.ts';
-import { PROGRAM_VERSION, TOPOLOGY_GROUP, WIRE_FORMAT } from '../base/constants.ts';
+import { GROUP_COUNT, PROGRAM_VERSION, TOPOLOGY_GROUP, WIRE_FORMAT } from '../base/constants.ts';
 import { StartError } from '../base/errors.ts';
 import type { JobReport } from '../base/job.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -20,7 +20,7 @@ import { ClusterClock, MACHINE_TIME, PeerDialer, PeerDoor, PeerKeys, PeerLinks, 
 import { admitNode } from './admission.ts';
 import { ClusterApi } from './cluster-api.ts';
 import { DelayMeter } from './delay-meter.ts';
-import { diskDemand, type DiskDemand } from './disk-demand.ts';
+import { diskDemand, type DiskDemand, type ExcessReport } from './disk-demand.ts';
 import { FormatGate } from './format-gate.ts';
 import { FOUNDING_FORMATS, tooOldFor } from './formats.ts';
 import { Founding } from './founding.ts';
@@ -111,6 +111,8 @@ export class ClusterNode {
   private readonly startedAt = Date.now();
   private readonly listeners: ClusterListener[] = [];
   private readonly stops: (() => void)[] = [];
+  /** Index of the last entry with which rows have left each group. */
+  private readonly cooledIndexes = new Map<GroupId, number>();
   private hasOpenGroups = false;
   private runsJobs = false;
   private halted = false;
@@ -147,6 +149,8 @@ export class ClusterNode {
       storage.markDamaged(group, reason).catch(() => undefined);
       this.takeOut(group, reason);
     });
+    // The host advances its applied index only after the machine returns.
+    this.machine.subscribe({ cooled: (group) => this.cooledIndexes.set(group, this.host.applied(group) + 1) });
     this.topologyMachine = new TopologyMachine(storage, (topology) => this.membership.update(topology));
     this.sender = new SnapshotSender(storage, () => performance.now());
     this.receiver = new SnapshotReceiver({ storage, logger, address: (name) => this.view.address(name), dialer: this.dialer });
@@ -260,9 +264,8 @@ export class ClusterNode {
 
   /** The rows that should leave the groups led here, because disks of their replicas are short. */
   diskDemand(): DiskDemand {
-    const excess = new Map([[this.self.name, this.excessBytes()]]);
-    for (const [node, { excessBytes = 0 }] of this.statuses.linked()) excess.set(node, excessBytes);
-    return diskDemand(excess, this.view, (group) => this.host.status(group));
+    const reports = new Map<NodeId, ExcessReport>([[this.self.name, this.excessReport()], ...this.statuses.linked()]);
+    return diskDemand(reports, { view: this.view, statusOf: (group) => this.host.status(group), cooledIndexes: this.cooledIndexes });
   }
 
   get isDiskHanging(): boolean {
@@ -447,7 +450,7 @@ export class ClusterNode {
       damaged: this.membership.replicas.damaged(),
       refused: this.links.refusals(),
       version: PROGRAM_VERSION,
-      excessBytes: this.excessBytes(),
+      ...this.excessReport(),
       storageBytes: sizeBytes,
       freeBytes,
       startedAt: this.startedAt,
@@ -457,8 +460,10 @@ export class ClusterNode {
   }
 
   /** A halted node applies no deletion, so it would ask until everything is cold. */
-  private excessBytes(): number {
-    return this.halted ? 0 : this.options.storage.reclaimer.excessBytes;
+  private excessReport(): ExcessReport {
+    const excessBytes = this.halted ? 0 : this.options.storage.reclaimer.excessBytes;
+    if (excessBytes === 0) return { excessBytes };
+    return { excessBytes, appliedIndexes: Array.from({ length: GROUP_COUNT }, (_, group) => this.host.applied(group)) };
   }
 
   /** Asks the peers for their statuses, and compares this node's delays with theirs. */

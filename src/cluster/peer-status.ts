@@ -18,6 +18,8 @@ export interface NodeStatus extends Standing {
   readonly version: string;
   /** Bytes of rows that should leave its disk. Older versions send none. */
   readonly excessBytes?: number;
+  /** By group, as of `excessBytes`, and only while that is above 0. Older versions send none. */
+  readonly appliedIndexes?: readonly number[] | undefined;
   readonly storageBytes: number;
   readonly freeBytes: number;
   /** Tells one run of the node from the next. Older versions send none. */
