@@ -3,7 +3,7 @@
  * long reads on a worker thread. What a read answers is in replica-reads.ts.
  */
 import { ArchivePages, type ArchiveReads } from '../../archiver/index.ts';
-import { isVisible, type Rows } from '../contexts/index.ts';
+import { isVisible, TURN_FORMAT, type Rows } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { Machine, Router } from '../replication/index.ts';
@@ -14,6 +14,7 @@ import { ApiError } from '../base/errors.ts';
 import { slices } from '../base/time-slices.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
 import { type Consistency, type Freshness, type ReadResult, type ReadVerb, type WindowAnswer, contextNotFound } from '../queries/index.ts';
+import { OwnWrites } from './own-writes.ts';
 import { needsOfRead } from './read-ahead.ts';
 import { RenderCache } from './render-cache.ts';
 import { read } from './replica-reads.ts';
@@ -55,11 +56,13 @@ export class ContextReads {
   private readonly cache: RenderCache;
   private readonly recall: WindowRecall;
   private readonly options: ContextReadsOptions;
+  private readonly ownWrites: OwnWrites;
   private readonly requests: PeerRequests<ReadRequest, WindowAnswer>;
 
   constructor(options: ContextReadsOptions) {
     this.options = options;
     this.cache = new RenderCache(options.machine.cache);
+    this.ownWrites = new OwnWrites(options.router, options.machine);
     this.threads = new SearchThreads(options.timeoutMs);
     this.recall = new WindowRecall({ ...options, cache: this.cache, threads: this.threads });
     this.requests = new PeerRequests(options.network, RequestKind.read, async (request, timeoutMs) => {
@@ -78,6 +81,17 @@ export class ContextReads {
     const group = groupOf(id);
     const answer = freshness === 'stale' || router.readsHere(group) ? await this.readHere(request, timeoutMs, client) : null;
     return answer ?? this.requests.sendToAny(router.hostsOf(group), { ...request, client: client() }, deadline);
+  }
+
+  /** Reads a state that has all answered writes of this node. A write that is answered with it stays linearizable. */
+  async readAfterWrite(id: string, verb: ReadVerb): Promise<WindowAnswer> {
+    const { timeoutMs, router } = this.options;
+    const group = groupOf(id);
+    // Before this format, a leader may be of the previous release, whose replies name no index.
+    const mayWait = router.hasFormat(TURN_FORMAT) && router.readsHere(group);
+    const isApplied = mayWait && (await this.ownWrites.applied(group, timeoutMs));
+    const answer = isApplied ? await this.readHere({ id, verb, consistency: 'linearizable', afterVersion: 0 }, timeoutMs, NO_CLIENT) : null;
+    return answer ?? this.read(id, verb, 'linearizable');
   }
 
   /** Whether the replica of this node answers a linearizable read of the context that begins now. */
@@ -100,13 +114,20 @@ export class ContextReads {
       const loading = machine.loader.load(id, needsOfRead(verb));
       if (loading !== null) await loading;
       if (!router.hosts(group)) return null;
-      const isFresh = consistency === 'stale' || (afterVersion !== undefined && this.versionOf(id) >= afterVersion);
-      if (!isFresh && !(await router.barrier(group, timeoutMs))) return null;
+      let isFresh = consistency === 'stale' || (afterVersion !== undefined && this.versionOf(id) >= afterVersion);
+      if (!isFresh && afterVersion !== undefined) {
+        // The missing version is usually that of this node's own write.
+        await this.ownWrites.applied(group, timeoutMs);
+        if (!router.hosts(group)) return null;
+        isFresh = this.versionOf(id) >= afterVersion;
+      }
+      const barrier = (): Promise<boolean> => router.barrier(group, Math.max(1, deadline - performance.now()));
+      if (!isFresh && !(await barrier())) return null;
       const isLongWork = verb.verb === 'slice' || verb.verb === 'piece';
       if (isLongWork) await slices.next(client());
       if (!router.hosts(group)) return null;
       if (!isFresh && afterVersion !== undefined) checkReached(afterVersion, this.versionOf(id));
-      const catchUp = async (): Promise<unknown> => consistency !== 'stale' && router.barrier(group, Math.max(1, deadline - performance.now()));
+      const catchUp = async (): Promise<unknown> => consistency !== 'stale' && barrier();
       const access = { cache: this.cache, archive, catchUp, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } };
       const first = await readThrough(machine.rowsOf(id), id, verb, access);
       const answer = first?.needs === undefined ? first : await this.withPassages(id, { verb, answer: first }, access);

@@ -17,7 +17,8 @@ export interface Proposal {
 }
 
 export type Outcome =
-  | { readonly status: 'applied'; readonly reply: unknown }
+  /** `index`: a replica that has applied it has the write. A node of the previous release sends none. */
+  | { readonly status: 'applied'; readonly reply: unknown; readonly index?: number }
   | { readonly status: 'not_applied'; readonly reason: string; readonly leaderNode: NodeId | null }
   | { readonly status: 'unknown'; readonly reason: string };
 

@@ -54,6 +54,8 @@ export class Router {
   private readonly waiting = new Map<GroupId, (() => void)[]>();
   /** Writes of this node's callers, by the node that they were sent to. */
   private readonly unanswered = new Map<NodeId, number>();
+  /** The highest Raft index that another node's reply to a write has named, by group. */
+  private readonly written = new Map<GroupId, number>();
   private pendingCalls = 0;
   private pendingBytes = 0;
   private closed = false;
@@ -64,7 +66,10 @@ export class Router {
     this.host = host;
     this.network = network;
     this.options = options;
-    network.handle(RequestKind.propose, (body, reply) => this.proposeHere(decodeProposal(body), (outcome) => reply(encodeOutcome(outcome))));
+    network.handle(RequestKind.propose, (body, reply) => {
+      const proposal = decodeProposal(body);
+      this.proposeHere(proposal, (outcome) => reply(encodeOutcome(outcome.status === 'applied' ? { ...outcome, index: host.applied(proposal.group) } : outcome)));
+    });
   }
 
   /** Fails all calls that wait for a leader. Calls that were sent to a leader end with its answer or their deadline. */
@@ -97,6 +102,12 @@ export class Router {
     if (!this.hosts(group)) return false;
     if (this.options.lagOf?.(this.options.self) !== 'disk') return true;
     return !this.otherHosts(group).some((node) => this.network.isUp(node) && !this.lags(node));
+  }
+
+  /** The Raft index of this node's newest answered write in the group; null if the replica here has applied it. */
+  unappliedWrite(group: GroupId): number | null {
+    const index = this.written.get(group) ?? 0;
+    return index > this.host.applied(group) ? index : null;
   }
 
   /** True while the node lags behind its peers: calls should not wait for it. */
@@ -178,6 +189,7 @@ export class Router {
         if (settled) return;
         if (outcome.status === 'applied') {
           if (tried !== null) this.hints.set(group, tried);
+          if (outcome.index !== undefined) this.written.set(group, Math.max(outcome.index, this.written.get(group) ?? 0));
           return finish(null, outcome.reply);
         }
         if (outcome.status === 'unknown') return finish(unknownOutcome(outcome.reason), null);
