@@ -126,7 +126,10 @@ function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | nu
   if (drafts.ended.includes(call))
     return { ok: false, code: 'draft_ended', reason: 'expired', seq: 0 };
   const open = drafts.open.filter((id) => id !== call);
-  const refusal = keyRefusal(before, turn.idempotency) ?? turnRefusal(before.header, open, turn);
+  const refusal =
+    keyRefusal(before, turn.idempotency) ??
+    turnRefusal(before.header, open, turn) ??
+    staleRefusal(before.header, turn, format);
   if (refusal !== null) return refusal;
   const hot = new HotRows(before);
   const authored = withAuthorsOfCopies({ ...before, commandFormat: format }, turn, hot);
@@ -135,7 +138,7 @@ function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | nu
   const missing = needsOriginals ? hot.refusal()?.reply : undefined;
   if (missing?.ok === false) return missing;
   if (open.includes(turn.replaces)) giveWay(tx, turn.replaces);
-  for (const step of stepsOf(context, authored)) {
+  for (const step of stepsOf(context, authored, format)) {
     const reply = tx.run(step);
     if (!reply.ok) return reply;
   }
@@ -172,9 +175,27 @@ function turnRefusal(
   return null;
 }
 
-function stepsOf(context: string, { put, edits, append }: TurnChanges): StepCommand[] {
+/** A turn that was planned from a stale read names the revision of the settings that it has read. */
+function staleRefusal(header: ContextHeader, turn: TurnChanges, format: number): Refusal | null {
+  const expected = turn.put?.ifConfigRevision ?? -1;
+  if (expected === -1 || !hasRule(format, 'checkedPlans')) return null;
+  const { configRevision: found, version } = header;
+  if (expected !== found) return { ok: false, code: 'revision_conflict', expected, found };
+  // The plan has read a key. The erasure of a removed message deletes it, and makes no version.
+  if (turn.checksumKey === undefined && header.checksumKey === undefined)
+    return { ok: false, code: 'conflict', expected: version, found: version };
+  return null;
+}
+
+function stepsOf(
+  context: string,
+  { put, edits, append }: TurnChanges,
+  format: number,
+): StepCommand[] {
   const steps: StepCommand[] = [];
-  if (put !== null) steps.push({ type: 'put', context, ...put });
+  // An empty `put` only names the revision, which `staleRefusal` has checked.
+  const skipsPut = hasRule(format, 'checkedPlans') && Object.keys(put?.settings ?? {}).length === 0;
+  if (put !== null && !skipsPut) steps.push({ type: 'put', context, ...put });
   for (const edit of edits) steps.push({ type: 'edit', context, ...edit });
   if (append !== null) steps.push({ type: 'append', context, ...append });
   return steps;

@@ -105,6 +105,8 @@ const FIRST_FORMAT = {
   keysOfOnePerson: TURN_FORMAT,
   /** An erased message keeps its kind, and a question its author (commands/people/skeletons.ts). */
   skeletons: TURN_FORMAT,
+  /** A turn checks the revision without a `put`, and also its checksum key (commands/calls.ts). */
+  checkedPlans: TURN_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;
