@@ -19,4 +19,4 @@ export {
 } from './render.ts';
 export * from './reply-errors.ts';
 export { contextInfo } from './values.ts';
-export type { AppLabels, ContextInfo, OpenDraft, WindowFields } from './values.ts';
+export type { AppLabels, ChangeTimes, ContextInfo, OpenDraft, WindowFields } from './values.ts';

@@ -4,7 +4,7 @@ import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuer
 import type { IdScope } from './id-scope.ts';
 import type { MeaningFields, TurnMeaning } from './meaning.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
-import type { ContextInfo, OpenDraft, WindowFields } from './values.ts';
+import type { ChangeTimes, ContextInfo, OpenDraft, WindowFields } from './values.ts';
 
 export type Consistency = 'linearizable' | 'stale';
 /** With `afterVersion`, any state of the context that has at least this version. */
@@ -127,8 +127,8 @@ export interface MessageExport {
 
 /** A read as it is sent to a node that hosts the context's group. */
 export type ReadVerb =
-  /** `withIncarnation`: adds that field to the JSON. */
-  | ({ readonly verb: 'get'; readonly withIncarnation?: boolean } & AsValue)
+  /** `withIncarnation`: adds that field to the JSON. `withTimes`: adds `times` to the value. */
+  | ({ readonly verb: 'get'; readonly withIncarnation?: boolean; readonly withTimes?: boolean } & AsValue)
   /** Settings and their revision in the form of decodeSettings, for read-modify-write. */
   | { readonly verb: 'settings' }
   /** One current message, by seq or, if that is 0, by the client's id. */
@@ -195,6 +195,7 @@ export interface ReadResult {
   readonly needs?: RecallNeed;
   /** With asValue, in place of the body. */
   readonly info?: ContextInfo;
+  readonly times?: ChangeTimes;
   readonly drafts?: readonly OpenDraft[];
   /** Window reads with asValue: the body then has only the messages and the system prompt. */
   readonly fields?: WindowFields | undefined;

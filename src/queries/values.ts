@@ -28,6 +28,14 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
 /** The fields of a context that tell its application. */
 export type AppLabels = Pick<ContextInfo, 'metadata' | 'retained' | 'app'>;
 
+/** In cluster time. */
+export interface ChangeTimes {
+  /** Of the version at which messages were erased last; 0 if there is none, or the context is cold. */
+  readonly erasedAt: number;
+  /** Of the newest message. */
+  readonly appendedAt: number;
+}
+
 export interface OpenDraft {
   readonly draft: string;
   readonly metadata: JsonObject;

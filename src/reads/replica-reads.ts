@@ -2,14 +2,14 @@
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { authoredAnswer } from './share-of-person.ts';
-import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, incarnationOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, incarnationOf, isCold, lastMessageAt, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { forkTagger } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
 import { openDrafts, renderDrafts } from './open-drafts.ts';
-import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
+import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type ChangeTimes, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { linesAnswer } from './recall-need.ts';
 import { pieceAnswer } from './summary-piece.ts';
@@ -42,7 +42,7 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
     case 'message':
       return plain(one(log, verb));
     case 'get':
-      if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(config, header) };
+      if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(config, header), ...(verb.withTimes === true && { times: changeTimes(log) }) };
       return plain(contextJson(log, config, verb));
     case 'settings':
       return plain(encodeSettings(config, header.configRevision));
@@ -82,6 +82,13 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
 function contextJson({ id, header }: Log, config: ContextConfig, { withIncarnation }: Extract<ReadVerb, { verb: 'get' }>): Buffer {
   const json = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
   return Buffer.concat([withIncarnation === true ? withField(json, 'incarnation', `${incarnationOf(header)}`) : json, LINE_END]);
+}
+
+function changeTimes({ rows, id, header }: Log): ChangeTimes {
+  const appendedAt = lastMessageAt(header);
+  if (header.erasedVersion === 0 || isCold(header)) return { erasedAt: 0, appendedAt };
+  // The erasure of a removed message makes no version, so its version may be that of any write.
+  return { erasedAt: editAt(rows, id, header.erasedVersion)?.stampMs ?? header.updatedAt, appendedAt };
 }
 
 function encodeSettings(config: ContextConfig, revision: number): Buffer {

@@ -10,7 +10,13 @@ import { DEFAULT_CONFIG } from '../contexts/index.ts';
 import { splitList, type MessageList } from '../ingest/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
 import type { AttachmentForm, Attachments } from './attachments.ts';
-import type { ContextInfo, Freshness, OpenDraft, WindowFields } from '../queries/index.ts';
+import type {
+  ChangeTimes,
+  ContextInfo,
+  Freshness,
+  OpenDraft,
+  WindowFields,
+} from '../queries/index.ts';
 import { decodeSettings, type Reads } from '../reads/index.ts';
 
 export interface StoredMessage extends ItemMessage {
@@ -64,6 +70,12 @@ export class TypedReads {
     const stored = await this.#reads.read(id, { verb: 'settings' }, freshness);
     const { config } = decodeSettings(stored.body);
     return { ...info, hasDefaultBudget: config.givenBudget === undefined };
+  }
+
+  /** Null from a node of an earlier release. */
+  async changeTimes(id: string, freshness: Freshness): Promise<ChangeTimes | null> {
+    const verb = { verb: 'get', asValue: true, withTimes: true } as const;
+    return (await this.#reads.read(id, verb, freshness)).times ?? null;
   }
 
   async openDrafts(id: string, freshness: Freshness): Promise<readonly OpenDraft[]> {

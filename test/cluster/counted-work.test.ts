@@ -136,7 +136,7 @@ test('a turn keeps to its budget', (t) =>
   }));
 
 test('a gateway call that names its context keeps to its budget', (t) =>
-  assertWork(t, { puts: 12, gets: 3, scans: 0, rounds: 3 }, (id) => () => {
+  assertWork(t, { puts: 12, gets: 3, scans: 0, rounds: 2 }, (id) => () => {
     const body = { model: 'gpt-4o', messages: [{ role: 'user', content: QUESTION }] };
     return post('/chat/completions', body, { 'fastpaca-context': id });
   }));

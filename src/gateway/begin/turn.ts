@@ -1,6 +1,6 @@
 /** Proposes the plan of a turn for the version of its context that was read. */
 import { randomBytes } from 'node:crypto';
-import { ApiError, isErasure, nullIfRefused } from '../../base/errors.ts';
+import { ApiError, isErasure } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { CHECKSUM_KEY_BYTES } from '../../messages/keyed-sums.ts';
@@ -14,6 +14,7 @@ import type { Turn } from '../call.ts';
 import { checksumsOf, type Recording } from '../end/sent-checksums.ts';
 import { ownPlaces, type Receipt } from '../end/receipt.ts';
 import { attemptOf, type PlannedTurn, type Replay } from '../find/finding.ts';
+import { addsLabels, followsRewind } from '../find/plain-turn.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { refusedBytes } from '../plan/budgets.ts';
 import { possibleOriginals, withReturning } from '../plan/copies.ts';
@@ -73,20 +74,18 @@ export interface OpenTurn
 
 /** Stores the question. Null if the context has changed, and nothing is stored. Throws ApiError. */
 export async function beginTurn(
-  { parts, call, abort }: RunningCall,
+  running: RunningCall,
   planned: PlannedTurn,
   meter: CallMeter,
 ): Promise<OpenTurn | Replay | null> {
+  const { parts, call, abort } = running;
   const { client, protocol, body, rights } = call;
   const { conversation, info, metadata, ifRevision } = planned;
   const { context } = conversation;
-  const fitting = settingsFor(call, info, parts.upstream.sizes);
-  const settings = await (ifRevision === undefined ? fitting : fitting.catch(nullIfRefused));
-  if (settings === null) return null;
-  const summaryUse = await summaryUseOf(call, planned, settings);
-  const messages = withReason(planned.plan, summaryUse);
-  const plan = { ...planned.plan, messages, copies: await copiesOf(call, planned) };
-  meter.notePayer(call.tenant, await admittedPayer(call, info));
+  const prepared = await prepare(running, planned);
+  if (prepared === null) return null;
+  const { settings, summaryUse, plan, payer } = prepared;
+  meter.notePayer(call.tenant, payer);
   const people = { from: call.from, author: earlierAsker(planned) };
   const open = await OpenCall.prepare(parts, { context, client, meter, abort, ...people });
   const { version: ifVersion, last_seq: lastSeq } = info ?? { version: 0, last_seq: 0 };
@@ -162,6 +161,23 @@ export async function beginTurn(
   };
 }
 
+/** Completes the plan. Null if it rests on a stale read, and needs a linearizable one. */
+async function prepare({ parts, call }: RunningCall, planned: PlannedTurn) {
+  const mayBeStale = planned.ifRevision !== undefined;
+  try {
+    const settings = await settingsFor(call, planned.info, parts.upstream.sizes);
+    if (mayBeStale && addsLabels(settings)) return null;
+    const summaryUse = await summaryUseOf(call, planned, settings);
+    const messages = withReason(planned.plan, summaryUse);
+    const plan = { ...planned.plan, messages, copies: await copiesOf(call, planned) };
+    return { settings, summaryUse, plan, payer: await admittedPayer(call, planned.info) };
+  } catch (error) {
+    // Also a daily limit, which may be that of an application that the context has left.
+    if (mayBeStale && error instanceof ApiError && error.status < 500) return null;
+    throw error;
+  }
+}
+
 /** A turn that adds no message answers a stored question again. */
 function earlierAsker({ plan, log }: PlannedTurn): string | undefined {
   if (plan.messages.length > 0) return undefined;
@@ -202,12 +218,11 @@ function ownHistoryOf(
 }
 
 /** After a rewind, its own or that of a refused question, a turn may bring removed messages back. */
-async function copiesOf({ from }: Turn, { plan, log, info, conversation, messages }: PlannedTurn) {
-  const lastSeq = info?.last_seq ?? 0;
+async function copiesOf({ from }: Turn, planned: PlannedTurn) {
+  const { plan, log, info, conversation, messages } = planned;
+  if (!followsRewind(planned) || plan.messages.length === 0) return plan.copies;
   const current = [...log.prompt, ...log.messages];
-  const followsRewind = plan.rewindTo !== null || lastSeq > (current.at(-1)?.seq ?? 0);
-  if (!followsRewind || plan.messages.length === 0) return plan.copies;
-  const newestFirst = (await conversation.removedMessages(lastSeq)).toReversed();
+  const newestFirst = (await conversation.removedMessages(info?.last_seq ?? 0)).toReversed();
   const removed = possibleOriginals(newestFirst, { messages, person: from.person });
   return withReturning(plan.copies, plan.messages, { removed, current });
 }

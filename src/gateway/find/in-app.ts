@@ -47,6 +47,7 @@ import { AppScope, type Anchored } from './app-scope.ts';
 import { fork, joinFamily, NEAR_MESSAGES, rootOf } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
+import { isPlainTurn } from './plain-turn.ts';
 import { EMPTY_LOG } from './stored-conversation.ts';
 import { detachedKeyOf, indexKeysOf, type HistoryHasher } from './fingerprints.ts';
 import { withChoice } from './taken-choice.ts';
@@ -109,8 +110,7 @@ export class AppSearch {
     // whereas the outcome of a write stays unknown.
     const matches = this.#running.parts.mayRefuseWrites() ? [] : exactMatches(newest, known);
     const local = (await this.#appendTo(matches, 'stale').next().catch(nullIfRefused))?.value;
-    // Stale reads are safe only for a turn, whose write checks the version and the revision.
-    if (local?.kind === 'turn' && local.info !== null)
+    if (local?.kind === 'turn' && local.info !== null && isPlainTurn(local))
       yield { ...local, ifRevision: local.info.config_revision };
     // The replica may have been behind: try the same matches with linearizable reads.
     yield* this.#appendTo(matches);

@@ -2,8 +2,11 @@
  * Plans a call whose context is known: by its URL, a header or a previous response, or as a new id.
  * Turns of one conversation run one at a time, so it first waits for an answer that is being
  * written. If a plan cannot be stored, it reads the log and plans again.
+ *
+ * The first plan reads this node's replica without a barrier, and counts only if it is a plain turn
+ * (plain-turn.ts). All later plans begin with a linearizable read.
  */
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import { stringFrom } from '../../base/json.ts';
 import { pause } from '../../base/pause.ts';
 import { quotedId } from '../../contexts/index.ts';
@@ -24,8 +27,10 @@ import { replacerOf } from '../plan/replaceable.ts';
 import { identityOf } from '../plan/retries.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { fork } from './family.ts';
-import { isBusy, type Findings, type Found } from './finding.ts';
+import { isBusy } from './finding.ts';
+import type { Aside, Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { LogDigests } from './log-digest.ts';
+import { isPlainTurn } from './plain-turn.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 
 /** Messages that are read beyond the number of those in the request. */
@@ -34,17 +39,109 @@ const SLACK = 16;
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 100;
 
-/** The first read is linearizable, to detect later erasures and retries. Throws ApiError. */
+/** A request, and the conversation in which it is planned. */
+interface Search {
+  readonly call: ModelCall;
+  readonly conversation: StoredConversation;
+  readonly messages: readonly SentMessage[];
+  readonly digests: LogDigests | null;
+}
+
+/** The context when the request arrived. Later erasures refuse it, and a later retry may answer it. */
+type Arrival = Pick<ContextInfo, 'version' | 'last_seq'>;
+
+type Decision =
+  | PlannedTurn
+  | Aside
+  | Replay
+  | { readonly kind: 'wait' }
+  | { readonly kind: 'fork'; readonly found: Found; readonly atSeq: number };
+
+/** Throws ApiError. */
 export async function* findNamed(running: RunningCall, context: string): Findings {
   const { parts, call } = running;
   const messages = [...call.protocol.messagesOf(call.body)];
-  const { mode, isRetry, previous, isAside } = call;
   const conversation = new StoredConversation(parts, context, call.client);
   const deadline = performance.now() + WAIT_MS_MAX;
-  let info = await readInfo(call, conversation);
-  if (isAside === true) return yield { kind: 'aside', conversation, info };
-  const { version: arrivalVersion, last_seq: arrivalSeq } = info ?? { version: 0, last_seq: 0 };
+  const arrivedAt = parts.store.now();
+  if (call.isAside === true) {
+    const info = await conversation.info();
+    assertUsable(call, context, info);
+    return yield { kind: 'aside', conversation, info };
+  }
   const digests = LogDigests.of(running, context, messages);
+  const search = { call, conversation, messages, digests };
+
+  const local = mayPlanLocally(running, context) ? await conversation.info('stale') : null;
+  if (local !== null) {
+    const decision = await decide(search, local, local).catch(nullIfRefused);
+    if (decision?.kind === 'turn' && isPlainTurn(decision))
+      yield { ...decision, ifRevision: local.config_revision };
+  }
+
+  let info = await conversation.info();
+  const arrival = await arrivalOf(conversation, { local, info, arrivedAt });
+  for (; performance.now() < deadline; info = await conversation.info()) {
+    const decision = await decide(search, info, arrival);
+    switch (decision.kind) {
+      case 'aside':
+      case 'replay':
+        return yield decision;
+      case 'wait':
+        await waitForAnswer(running, { conversation, info }, deadline);
+        break;
+      case 'fork': {
+        const id = call.newContext();
+        await fork(running, decision.found, { id, atSeq: decision.atSeq });
+        return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
+      }
+      case 'turn':
+        yield decision;
+    }
+  }
+}
+
+/** Without a quorum a linearizable read fails cleanly, whereas the outcome of a write stays unknown. */
+function mayPlanLocally({ parts, call }: RunningCall, context: string): boolean {
+  if (call.destination.kind === 'new') return false;
+  return parts.store.reads.readsHere(context) && !parts.mayRefuseWrites();
+}
+
+interface FirstReads {
+  readonly local: ContextInfo | null;
+  /** From the first linearizable read. */
+  readonly info: ContextInfo | null;
+  /** In cluster time. */
+  readonly arrivedAt: number;
+}
+
+/**
+ * The local read may be older than the request's arrival, and the linearizable one newer, since a
+ * refused plan may lie between them. If they differ, the times of the changes decide.
+ */
+async function arrivalOf(
+  conversation: StoredConversation,
+  { local, info, arrivedAt }: FirstReads,
+): Promise<Arrival> {
+  if (info === null) return { version: 0, last_seq: 0 };
+  if (local === null || local.version === info.version) return info;
+  const { erasedAt = 0, appendedAt = 0 } = (await conversation.changeTimes()) ?? {};
+  return {
+    version: erasedAt >= arrivedAt ? local.version : info.version,
+    last_seq: appendedAt >= arrivedAt ? local.last_seq : info.last_seq,
+  };
+}
+
+/** Only reads, so `info` may be stale. Null `info`: the context is still to be created. */
+async function decide(
+  { call, conversation, messages, digests }: Search,
+  info: ContextInfo | null,
+  arrival: Arrival,
+): Promise<Decision> {
+  const { mode, isRetry, previous, isAside } = call;
+  assertUsable(call, conversation.context, info);
+  const { log, match } = await readLog({ conversation, info }, messages, digests);
+  const found = { conversation, info, log };
   const request = {
     messages,
     mode,
@@ -53,50 +150,36 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     replacer: replacerOf(call),
     ...identityOf(call),
     isRetry,
-    arrivalSeq,
+    arrivalSeq: arrival.last_seq,
+    match,
   };
+  if (isAside === null && mode === 'whole' && isSideRequest(log, request))
+    return { kind: 'aside', conversation, info };
 
-  for (; performance.now() < deadline; info = await readInfo(call, conversation)) {
-    const { log, match } = await readLog({ conversation, info }, messages, digests);
-    const found = { conversation, info, log };
-    if (isAside === null && mode === 'whole' && isSideRequest(log, request))
-      return yield { kind: 'aside', conversation, info };
+  const drafts = info === null ? [] : await conversation.openDrafts();
+  if (isBusy(drafts, call, info)) return { kind: 'wait' };
 
-    const drafts = info === null ? [] : await conversation.openDrafts();
-    if (isBusy(drafts, call, info)) {
-      await waitForAnswer(running, found, deadline);
-      continue;
-    }
-
-    const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;
-    const plan = await planIn(found, { ...request, afterSeq, match });
-    if (plan.kind === 'replay') return yield { ...plan, conversation };
-    if (plan.kind === 'fork') {
-      const id = call.newContext();
-      await fork(running, found, { id, atSeq: plan.atSeq });
-      return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
-    }
-    yield {
-      kind: 'turn',
-      ...found,
-      plan,
-      messages,
-      replaces: drafts[0],
-      arrivalVersion,
-      previous: receiptOf(log.messages.findLast(receiptOf)),
-      logDigestOf: digests?.digester(info, plan),
-      ...(plan.isOwnHistory && { own: { isExact: false, conversation } }),
-    };
-  }
+  const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;
+  const plan = await planIn(found, { ...request, afterSeq });
+  if (plan.kind === 'replay') return { ...plan, conversation };
+  if (plan.kind === 'fork') return { ...plan, found };
+  return {
+    kind: 'turn',
+    ...found,
+    plan,
+    messages,
+    replaces: drafts[0],
+    arrivalVersion: arrival.version,
+    previous: receiptOf(log.messages.findLast(receiptOf)),
+    logDigestOf: digests?.digester(info, plan),
+    ...(plan.isOwnHistory && { own: { isExact: false, conversation } }),
+  };
 }
 
-/** Null if the context is still to be created. */
-async function readInfo(call: ModelCall, conversation: StoredConversation) {
-  const info = await conversation.info();
-  if (info === null && call.destination.kind === 'stored')
-    throw contextNotFound(conversation.context);
-  if (info !== null && !call.isShared) assertOwn(conversation.context, info, call);
-  return info;
+/** Throws ApiError context_not_found. */
+function assertUsable(call: ModelCall, context: string, info: ContextInfo | null): void {
+  if (info === null && call.destination.kind === 'stored') throw contextNotFound(context);
+  if (info !== null && !call.isShared) assertOwn(context, info, call);
 }
 
 /** Reads as much of the log as the request may repeat, or only its end if a digest shows the rest. */
@@ -127,7 +210,7 @@ async function planIn({ conversation, log }: Found, request: TurnRequest) {
 
 async function waitForAnswer(
   { call, abort: { signal } }: RunningCall,
-  { conversation, info }: Found,
+  { conversation, info }: Omit<Found, 'log'>,
   deadline: number,
 ): Promise<void> {
   call.body.wait({ isParsed: true });

@@ -62,6 +62,13 @@ export class StoredConversation {
     return info;
   }
 
+  /** Null if the context is gone, or the replica that answers is of the previous release. */
+  changeTimes() {
+    return this.#reads
+      .changeTimes(this.context, this.#reading.freshness)
+      .catch(nullOn('context_not_found'));
+  }
+
   /** Later reads see at least this version. */
   reached(version: number): void {
     this.#reading = { ...this.#reading, freshness: { afterVersion: version } };

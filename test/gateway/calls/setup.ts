@@ -1,10 +1,13 @@
 /** A store whose gateway calls the scripted model. */
+import { after } from 'node:test';
 import OpenAI from 'openai';
 import { Gateway } from '../../../src/gateway/gateway.ts';
 import { UnbilledCalls } from '../../../src/models/unbilled-calls.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import type { CountedCall } from '../../../src/telemetry/metrics.ts';
 import { startApi } from '../../http/tables.ts';
+import { startApp } from '../../support/http-double.ts';
+import type { MeshNode } from '../../support/mesh.ts';
 import { startModel } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 
@@ -24,6 +27,22 @@ export async function storedTexts(url: string, id: string): Promise<string[]> {
   return (page['messages'] as { parts: { text?: string }[] }[]).map(({ parts }) =>
     parts.map(({ text }) => text).join(''),
   );
+}
+
+/** Serves the API and a gateway on one node of a mesh. Resolves to its URL. */
+export async function serveGateway({ store }: MeshNode, upstreamUrl: string): Promise<string> {
+  const gateway = new Gateway({
+    store,
+    logger: console,
+    metrics: { modelCalled() {}, callsUnstored: { inc() {} } },
+    unbilled: new UnbilledCalls({ store, logger: console, file: null }),
+    callsMax: 10,
+    mayRefuseWrites: () => false,
+    upstreams: [new Upstream({ url: upstreamUrl, key: null, timeoutMs: 60_000 })],
+  });
+  const { app } = await startApp({}, { store, gateway });
+  after(() => app.close());
+  return app.listen({ host: '127.0.0.1', port: 0 });
 }
 
 export async function startGateway({
