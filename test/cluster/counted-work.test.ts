@@ -1,17 +1,24 @@
 /**
  * Budgets for the work of an append, a turn and a gateway call, counted on one whole node. One more row or round costs a
  * few percent, which no timing shows. In a cluster, every replica makes the puts, and a round is an exchange with a majority.
+ * The round trips of each operation are counted on a follower of three nodes.
  */
 import assert from 'node:assert/strict';
 import { after, test, type TestContext } from 'node:test';
 import { RaftHost } from '../../raft/host.ts';
+import { GROUP_COUNT } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { Node } from '../../src/node.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
+import { serveGateway, user as asking } from '../gateway/calls/setup.ts';
 import { newDirectory } from '../storage/stores.ts';
+import { Mesh } from '../support/mesh.ts';
+import { startModel } from '../support/model/index.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
+import { countRoundTrips } from '../support/round-trips.ts';
 
 interface Work {
   /** State rows that are written or deleted, before the write buffer coalesces them. */
@@ -154,3 +161,53 @@ test('a gateway call that is found by its history keeps to its budget', (t) =>
       messages.push(choices[0].message);
     };
   }));
+
+test('through a follower, each operation keeps to its round trips', async (t) => {
+  const model = await startModel();
+  const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
+  const mesh = await Mesh.start(3, { groups, timeoutMs: 60_000 });
+  t.after(() => mesh.close());
+  const follower = mesh.node('node-1');
+  const base = await serveGateway(follower, model.url);
+  const send = async (method: string, path: string, body?: object) => {
+    const response = await call(`${base}/v1${path}`, method, body);
+    assert.ok(response.status < 300, response.text);
+    return response;
+  };
+  const message = asking(QUESTION);
+  const history: object[] = [];
+  const askApp = async () => {
+    history.push(message);
+    const body = { model: 'gpt-4o', messages: history };
+    const { text, headers } = await send('POST', '/apps/shop/chat/completions', body);
+    history.push(JSON.parse(text).choices[0].message);
+    return String(headers.get('fastpaca-context'));
+  };
+  const id = await askApp();
+  const at = `/contexts/${id}`;
+  const operations = {
+    "model call at an application's URL": askApp,
+    "model call at a context's URL": () =>
+      send('POST', `${at}/chat/completions`, { model: 'gpt-4o', messages: [message] }),
+    read: () => send('GET', `${at}/context`),
+    append: () => send('POST', `${at}/messages`, { message }),
+    turn: () => send('POST', `${at}/messages`, { message, window: { for: 'openai' } }),
+    'change of metadata': () => send('PATCH', `${at}/metadata`, { metadata: { n: newName() } }),
+  };
+
+  const measure = await countRoundTrips(t, mesh, { follower, group: groupOf(id) });
+  const counted: Record<string, number> = {};
+  for (const [name, operation] of Object.entries(operations)) {
+    const samples = [];
+    for (let i = 0; i < WARM_UPS; i++) samples.push(await measure(operation));
+    counted[name] = Math.min(...samples);
+  }
+  assert.deepEqual(counted, {
+    "model call at an application's URL": 4,
+    "model call at a context's URL": 4,
+    read: 1,
+    append: 2,
+    turn: 2,
+    'change of metadata': 3,
+  });
+});

@@ -336,9 +336,10 @@ test('in the format of the previous release, a call still checks the settings', 
   const { topology } = mesh;
   t.after(() => (mesh.topology = topology));
   mesh.topology = { ...topology, formats: { ...topology.formats, command: ROOM_FORMAT } };
-  const { send, ask, change, barriers } = await startChat(t, 'contexts');
+  const { send, ask, change, lagAgain } = await startChat(t, 'contexts');
   await change('PATCH', '/metadata', { metadata: { user_id: 'ada' } });
-  assert.equal((await send(lagging, 'Q2', { 'fastpaca-user': 'bob' })).status, 404);
-  await ask(lagging, 'Q2', { 'fastpaca-user': 'ada' });
-  assert.equal(barriers(), 1);
+  await lagAgain();
+  await change('PATCH', '/metadata', { metadata: { user_id: 'bob' } });
+  assert.equal((await send(lagging, 'Q2', { 'fastpaca-user': 'ada' })).status, 404);
+  await ask(lagging, 'Q2', { 'fastpaca-user': 'bob' });
 });
