@@ -1,5 +1,11 @@
 /** Questions about many contexts: listings, changes, tenants and the bill, with the indexes that serve them. */
-export { GroupRead, type GroupRouter, readGroups, readHostedGroups } from './all-groups.ts';
+export {
+  ALL_GROUPS,
+  GroupRead,
+  type GroupRouter,
+  readGroups,
+  readHostedGroups,
+} from './all-groups.ts';
 export { type Account, countUncovered, emptyAccount } from './bill/accounts.ts';
 export { Bill, renderSum } from './bill/bill.ts';
 export { DailySpend } from './bill/daily-spend.ts';

@@ -7,17 +7,17 @@ import { LruCache } from '../base/lru-cache.ts';
 import { type ContextConfig, type ContextHeader, isCold, MessageHeads, MessageIds, type Outcome, type RowKey, type Write } from '../contexts/index.ts';
 import type { KeyedRow } from '../storage/index.ts';
 import { isFiltered, KeyFilter, type FilteredTable } from './key-filter.ts';
-import { isOfCalls, RecentRows } from './recent-rows.ts';
+import { isOfCalls, RecentMarks, RecentRows, type CallTable } from './recent-rows.ts';
 
-const CACHE_BYTES_MAX = 96 * 1024 * 1024;
+const CACHE_BYTES_MAX = 104 * 1024 * 1024;
 /** An entry with its decoded header and settings, lists and texts aside. */
 const ENTRY_BYTES = 1536;
 /** An entry that says there is no such context. */
 const ABSENT_BYTES = 256;
 /** A short row, with its array and its place in a map. */
 const ROW_BYTES = 256;
-/** Budget of `recent`, in addition to that of the entries: about a thousand conversations through the gateway. */
-const RECENT_SHARE = 1 / 6;
+/** Budget of `marks`, in addition to that of the entries: about the last 10,000 answers at an application's URL. */
+const MARKS_SHARE = 1 / 13;
 /** Of one context. Beyond it, the unread messages are dropped. */
 const UNREAD_BYTES_MAX = 16 * 1024;
 
@@ -33,6 +33,7 @@ export class CachedContext {
   callId: KeyFilter | null = null;
   /** The oldest idempotency keys, which every keyed write reads: rows of the ring by position, and answers by key. */
   keyRows: Map<RowKey, Uint8Array> | null = null;
+  recent: RecentRows | null = null;
   /** Rows that were loaded for the next read or command. */
   messages: { readonly rows: ReadonlyMap<RowKey, Uint8Array>; readonly size: number } | null = null;
   hasLoadedMessages = false;
@@ -50,6 +51,10 @@ export class CachedContext {
   keepKeyRow(key: RowKey, value: Uint8Array): void {
     // A copy, because an unwritten row is a view of shared memory.
     (this.keyRows ??= new Map()).set(key, new Uint8Array(value));
+  }
+
+  keepRecent(table: CallTable, row: Pick<Write, 'key' | 'value'>): void {
+    (this.recent ??= new RecentRows()).set(table, row);
   }
 
   keepMessages(rows: readonly KeyedRow[]): void {
@@ -87,21 +92,21 @@ export class CachedContext {
     const { pinned, excluded, replacementExcluded } = this.header?.window ?? { pinned: [], excluded: [], replacementExcluded: [] };
     const lists = 8 * (pinned.length + excluded.length + replacementExcluded.length + (this.header?.untrimmed.length ?? 0));
     const keys = (this.keyed?.size ?? 0) + (this.openCall?.size ?? 0) + (this.callId?.size ?? 0) + ROW_BYTES * (this.keyRows?.size ?? 0);
-    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + keys + (this.messages?.size ?? 0) + this.unreadBytes + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
+    return ENTRY_BYTES + lists + (this.config?.metadataText.length ?? 0) + (this.heads?.size ?? 0) + keys + (this.recent?.size ?? 0) + (this.messages?.size ?? 0) + this.unreadBytes + (this.ids?.size ?? 0) + (this.rendered?.size ?? 0);
   }
 }
 
 export class ContextCache extends LruCache<CachedContext> {
-  readonly recent: RecentRows;
+  readonly marks: RecentMarks;
 
   constructor(bytesMax = CACHE_BYTES_MAX) {
     super(bytesMax, (entry) => entry.size);
-    this.recent = new RecentRows(bytesMax * RECENT_SHARE);
+    this.marks = new RecentMarks(bytesMax * MARKS_SHARE);
   }
 
   override clear(): void {
     super.clear();
-    this.recent.clear();
+    this.marks.clear();
   }
 
   /** The entry of `context`, a new one if need be. Call `keep` after adding to it. */
@@ -130,7 +135,8 @@ export class ContextCache extends LruCache<CachedContext> {
   /** Call it for every row that is written, before `applied`. */
   written(group: GroupId, write: Write): void {
     if (write.table === 'message') this.get(write.context)?.messageWritten(write);
-    else if (isOfCalls(write.table)) this.recent.set(group, write);
+    else if (write.table === 'mark') this.marks.set(group, String(write.key), write.value);
+    else if (isOfCalls(write.table)) this.get(write.context)?.keepRecent(write.table, write);
   }
 
   /** Takes the result of a command on `context` into the cache. */
@@ -151,6 +157,7 @@ export class ContextCache extends LruCache<CachedContext> {
     if (header === null) {
       entry.heads?.dropAfter(entry.header?.lastSeq ?? 0);
       if (writes.some(({ table, value }) => table === 'header' && value === null)) this.delete(context);
+      else this.keep(context, entry);
       return;
     }
     if (isCold(header) || isCold(entry.header)) {

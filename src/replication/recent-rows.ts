@@ -1,47 +1,107 @@
 /**
- * Write-through cache of the small rows that a model call reads again from the calls before it.
+ * Write-through caches of the small rows that a model call reads again from the calls before it.
  * Invariant: a cached row equals the stored one, because the state machine reports every write.
  */
 import type { GroupId } from '../../raft/types.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import type { RowKey, Table, Write } from '../contexts/index.ts';
 
-const TABLES: ReadonlySet<Table> = new Set(['cost', 'draft', 'mark', 'marked', 'revision']);
-/** A row's array, name and entry. */
-const ROW_BYTES = 384;
+/** Rows that are cached of one context. Beyond them, the one that was written first is evicted. */
+const ROWS_MAX = {
+  /** The sums and the newest call. */
+  cost: 2,
+  /** The list, and the answers that are being written. */
+  draft: 8,
+  /** The count, the first answer and the ring. */
+  marked: 10,
+  revision: 1,
+} as const satisfies Partial<Record<Table, number>>;
+/** Memory of a row beside its bytes. */
+const ROW_BYTES = 256;
 
-export function isOfCalls(table: Table): boolean {
-  return TABLES.has(table);
+export type CallTable = keyof typeof ROWS_MAX;
+
+export function isOfCalls(table: Table): table is CallTable {
+  return table === 'cost' || table === 'draft' || table === 'marked' || table === 'revision';
 }
 
-export class RecentRows {
-  readonly #rows: LruCache<Uint8Array | null>;
+interface Row<Key> {
+  readonly key: Key;
+  /** Null: the row was deleted. */
+  readonly value: Uint8Array | null;
+}
 
-  constructor(bytesMax: number) {
-    this.#rows = new LruCache(bytesMax, (value) => ROW_BYTES + (value?.length ?? 0));
-  }
+/** Part of a context's entry in the context cache. */
+export class RecentRows {
+  /** In bytes. */
+  size = 0;
+  readonly #tables: Record<CallTable, Row<RowKey>[]> = {
+    cost: [],
+    draft: [],
+    marked: [],
+    revision: [],
+  };
 
   /** null: the row was deleted; undefined: it is not cached. */
-  get(group: GroupId, table: Table, context: string, key: RowKey): Uint8Array | null | undefined {
-    return this.#rows.get(nameOf(group, table, context, key));
+  get(table: CallTable, key: RowKey): Uint8Array | null | undefined {
+    return this.#tables[table].findLast((row) => row.key === key)?.value;
   }
 
   /** Takes a row that was just written or read. */
-  set(group: GroupId, { table, context, key, value }: Write): void {
-    const name = nameOf(group, table, context, key);
-    // A copy, because an unwritten row is a view of shared memory.
-    if (value !== null) this.#rows.keep(name, new Uint8Array(value));
+  set(table: CallTable, { key, value }: Pick<Write, 'key' | 'value'>): void {
+    const rows = this.#tables[table];
+    const at = rows.findIndex((row) => row.key === key);
+    if (at !== -1) this.#evict(rows, at);
     // Each call deletes the list of drafts, and the next one asks for it.
-    else if (table === 'draft' && key === '') this.#rows.keep(name, null);
-    else this.#rows.delete(name);
+    const isDraftList = table === 'draft' && key === '';
+    if (value === null && !isDraftList) return;
+    if (rows.length === ROWS_MAX[table]) this.#evict(rows, 0);
+    const row = { key, value: copyOf(value) };
+    rows.push(row);
+    this.size += sizeOf(row);
   }
 
-  clear(): void {
-    this.#rows.clear();
+  #evict(rows: Row<RowKey>[], at: number): void {
+    for (const row of rows.splice(at, 1)) this.size -= sizeOf(row);
   }
 }
 
-/** No id has a zero byte. */
-function nameOf(group: GroupId, table: Table, context: string, key: RowKey): string {
-  return `${group} ${table} ${context}\0${key}`;
+/** Rows of the table `mark`. They belong to no context, and several groups may have the same mark. */
+export class RecentMarks {
+  readonly #marks: LruCache<readonly Row<GroupId>[]>;
+
+  constructor(bytesMax: number) {
+    this.#marks = new LruCache(bytesMax, (rows) => rows.reduce((sum, row) => sum + sizeOf(row), 0));
+  }
+
+  /** Undefined if it is not cached. */
+  get(group: GroupId, mark: string): Uint8Array | undefined {
+    return this.#marks.get(mark)?.find(({ key }) => key === group)?.value ?? undefined;
+  }
+
+  /** The groups whose row of this mark is cached. Others may have the mark too. */
+  groupsOf(mark: string): GroupId[] {
+    return this.#marks.get(mark)?.map(({ key }) => key) ?? [];
+  }
+
+  /** Takes a row that was just written or read. */
+  set(group: GroupId, mark: string, value: Uint8Array | null): void {
+    const rows = this.#marks.get(mark)?.filter(({ key }) => key !== group) ?? [];
+    if (value !== null) rows.push({ key: group, value: copyOf(value) });
+    if (rows.length > 0) this.#marks.keep(mark, rows);
+    else this.#marks.delete(mark);
+  }
+
+  clear(): void {
+    this.#marks.clear();
+  }
+}
+
+/** An unwritten row is a view of shared memory, which the cache would keep alive. */
+function copyOf(value: Uint8Array | null): Uint8Array | null {
+  return value && new Uint8Array(value);
+}
+
+function sizeOf({ value }: Row<unknown>): number {
+  return ROW_BYTES + (value?.length ?? 0);
 }

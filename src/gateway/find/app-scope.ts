@@ -3,8 +3,8 @@
  * application, user and session. Looks them up and reads them; in-app.ts plans the writes.
  */
 import { hash, randomUUID } from 'node:crypto';
-import { GROUP_COUNT } from '../../base/constants.ts';
 import { groupOf } from '../../base/context-id.ts';
+import { ALL_GROUPS } from '../../catalog/index.ts';
 import type { Consistency } from '../../queries/index.ts';
 import type { MarkHit, StoredMessage } from '../../service/index.ts';
 import type { App, ModelCall } from '../call.ts';
@@ -28,6 +28,9 @@ import { lookUpWithChoices } from './taken-choice.ts';
 
 /** The conversations of one scope are in every eighth group, so that a search asks only those. */
 const GROUP_STRIDE = 8;
+const GROUP_SETS = Array.from({ length: GROUP_STRIDE }, (_, first) =>
+  ALL_GROUPS.filter((group) => group % GROUP_STRIDE === first),
+);
 
 /** A conversation as read around one anchor. `last` is the stored message at the anchor's seq. */
 export interface Anchored extends Found {
@@ -44,7 +47,7 @@ export class AppScope {
   readonly #running: RunningCall;
   readonly #call: ModelCall;
   readonly #app: App;
-  readonly #firstGroup: number;
+  readonly #groups: readonly number[];
   #hits: readonly MarkHit[] = [];
 
   /** Throws ApiError invalid_request. */
@@ -60,7 +63,7 @@ export class AppScope {
       prefixes: body.prefixes,
     };
     this.hasher = new HistoryHasher(app.scope, this.messages, lookup);
-    this.#firstGroup = groupOf(app.scope) % GROUP_STRIDE;
+    this.#groups = GROUP_SETS[groupOf(app.scope) % GROUP_STRIDE] ?? [];
   }
 
   /** Index hits of all the request's fingerprints. Empty until `lookUpAll`. */
@@ -103,17 +106,17 @@ export class AppScope {
     return onlyAppends && !mayBeWelcome;
   }
 
-  lookUp(keys: readonly string[], consistency: Consistency) {
-    const length = GROUP_COUNT / GROUP_STRIDE;
-    const groups = Array.from({ length }, (_, i) => this.#firstGroup + i * GROUP_STRIDE);
-    return this.#running.parts.store.marks.find({ groups, marks: keys }, consistency);
+  /** The answers with this key that end their conversations. A stale search, which may miss some. */
+  lookUpLast(key: string): Promise<MarkHit[]> {
+    return this.#running.parts.store.marks.findLast(key, this.#groups);
   }
 
   lookUpWithChoices(keys: readonly string[]): Promise<MarkHit[]> {
+    const { marks } = this.#running.parts.store;
     return lookUpWithChoices(keys, {
       hasher: this.hasher,
       messages: this.messages,
-      lookUp: (all) => this.lookUp(all, 'linearizable'),
+      lookUp: (all) => marks.find({ groups: this.#groups, marks: all }, 'linearizable'),
       conversationOf: (context) => this.conversation(context),
     });
   }
@@ -164,7 +167,7 @@ export class AppScope {
     const seed = key === null ? randomUUID() : `${app.scope} ${caller} ${key} ${purpose}`;
     for (let i = 0; ; i++) {
       const id = app.contextNamed(hash('sha256', `${i} ${seed}`).slice(0, 20));
-      if (groupOf(id) % GROUP_STRIDE !== this.#firstGroup) continue;
+      if (!this.#groups.includes(groupOf(id))) continue;
       this.#call.ownIds.push(id);
       return id;
     }

@@ -103,9 +103,7 @@ export class AppSearch {
     const [newest] = answers;
     if (newest === undefined) return;
     // Fast path for nearly all calls: rule 1 from stale reads, without asking a leader.
-    const known = (await this.#scope.lookUp([newest.exact], 'stale')).filter(
-      ({ isLast }) => isLast,
-    );
+    const known = await this.#scope.lookUpLast(newest.exact);
     // It is skipped if writes may be refused. Without a quorum a linearizable read fails cleanly,
     // whereas the outcome of a write stays unknown.
     const matches = this.#running.parts.mayRefuseWrites() ? [] : exactMatches(newest, known);

@@ -18,7 +18,7 @@ export interface MarkQuery {
 }
 
 interface MarksOptions {
-  readonly machine: Pick<Machine, 'rows'>;
+  readonly machine: Pick<Machine, 'rows' | 'cache'>;
   readonly archive: Pick<ArchiveReads, 'marks'>;
   readonly router: GroupRouter & Pick<Router, 'lags'>;
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'up'>;
@@ -47,6 +47,21 @@ export class Marks {
     const parts = await this.#read.parts({ marks, consistency }, { groups, deadline });
     const hits = parts.flatMap((part) => part.hits);
     return hits.length > 0 || consistency !== 'stale' ? hits : this.#findAtPeers({ groups, marks });
+  }
+
+  /**
+   * The answers with this mark that end their contexts, by a stale search that may miss some. The
+   * cache of recent marks names the group of nearly every one, which spares the other groups.
+   */
+  async findLast(mark: string, groups: readonly number[]): Promise<MarkHit[]> {
+    const { machine } = this.#options;
+    const likely = machine.cache.marks.groupsOf(mark).filter((group) => groups.includes(group));
+    for (const searched of likely.length > 0 ? [likely, groups] : [groups]) {
+      const hits = await this.find({ groups: searched, marks: [mark] }, 'stale');
+      const last = hits.filter(({ isLast }) => isLast);
+      if (last.length > 0) return last;
+    }
+    return [];
   }
 
   /** This node may not have applied an answer that has just ended. Asking costs less than a barrier in each group. */
