@@ -83,7 +83,7 @@ class Pair {
   }
 }
 
-test('a model call reads from storage only the message of its question', async () => {
+test('a model call reads nothing from storage', async () => {
   const pair = new Pair();
   for (let n = 0; n < 12; n++) pair.call(`id${n}`);
   // The filter of marks is built in the background.
@@ -91,7 +91,7 @@ test('a model call reads from storage only the message of its question', async (
   pair.storage.reads = 0;
   pair.call('last');
   assert.equal(pair.plain.header('c')?.costKeys?.end, 14);
-  assert.equal(pair.storage.reads, 1);
+  assert.equal(pair.storage.reads, 0);
 });
 
 test('a new message of a rendered context is cached until its first read', () => {

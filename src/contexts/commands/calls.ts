@@ -18,18 +18,29 @@ import { removalOf, rewindOf, type CommandOf, type TurnChanges } from '../record
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import { copiesWrite } from '../records/turns/copies.ts';
-import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
+import {
+  asideWrite,
+  draftDeletions,
+  draftsWrite,
+  draftWrite,
+  listAside,
+  listDrafts,
+  readDraft,
+  turnDraftWrite,
+  type Draft,
+} from '../records/draft-rows.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { ledgerWrites } from '../records/calls/ledger.ts';
 import { CostRows, resultOf, withResult } from '../records/calls/model-calls.ts';
 import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
 import { callerIn, callerOf } from '../records/people/callers.ts';
 import type { Write } from '../records/tables.ts';
+import { windowNow } from '../records/window-history.ts';
 import { withAuthorsOfCopies } from './people/original-authors.ts';
 import { withAskersOfDraft } from './people/unfinished-answers.ts';
 import { HotRows } from './restore-messages.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
-import { draftsWrite, draftWrite, newDraft, refuseEnded } from './drafts.ts';
+import { newDraft, refuseEnded } from './drafts.ts';
 import type { StepCommand, Transaction } from './transaction.ts';
 
 type Begin = CommandOf<'call_begin'>;
@@ -60,8 +71,24 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
   const caller = hasRule(format, 'callers') && callerIn(target, command.origin);
   const report = { ...command.report, ...caller, version };
   const draft = { ...newDraft(command, { ...target, format }), call: report };
-  tx.add({ writes: [draftWrite(context, call, draft)] });
+  if (turn === null) tx.add({ writes: [draftWrite(tx, call, draft)] });
+  else openTurn(tx, { call, draft, format });
   return tx.outcome(begunReply(target));
+}
+
+/** `takeTurn` has left no other draft open. */
+function openTurn(
+  tx: Transaction,
+  { call, draft, format }: Omit<Taking, 'turn'> & { readonly draft: Draft },
+): void {
+  const { context } = tx;
+  const { open, ended } = listDrafts(tx.rows, context);
+  // A further command of a call finds its draft, which stays where it is.
+  const isInList = hasRule(format, 'turnDraftInList') && !open.includes(call);
+  const writes = isInList
+    ? [turnDraftWrite(tx, call, draft)]
+    : [draftsWrite(tx, { open: [call], ended }), draftWrite(tx, call, draft)];
+  tx.add({ writes, events: [{ type: 'draft', context, draft: call }] });
 }
 
 function keepTasks(tx: Transaction, format: number): void {
@@ -153,11 +180,6 @@ function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | nu
   if (turn.checksumKey !== undefined && before.header.checksumKey === undefined)
     tx.addWithHeader({ header: { ...tx.target().header, checksumKey: turn.checksumKey } });
   if (turn.idempotency !== null) rememberKey(tx, turn.idempotency, 0);
-  const { ended } = open.length === 0 ? drafts : listDrafts(tx.rows, context);
-  tx.add({
-    writes: [draftsWrite(context, { open: [call], ended })],
-    events: [{ type: 'draft', context, draft: call }],
-  });
   return null;
 }
 
@@ -259,6 +281,7 @@ export function endCall(tx: Transaction, command: End, format: number): Outcome 
   const hasReaders = chunks.length > 0 || draft.rowCount > 0;
   if (!hasReaders) discardCall(tx, call);
   const target = { ...tx.target(), commandFormat: format };
+  const sent = report && sentWindow(target, report);
   const answered = command.answer && withAskersOfDraft(target, draft, command.answer);
   const reply = storeAnswer(tx, { ...command, answer: answered }, hasReaders);
   if (!reply.ok) return answer(reply);
@@ -266,8 +289,16 @@ export function endCall(tx: Transaction, command: End, format: number): Outcome 
   const refusal = takeBack === null ? null : takeBackQuestion(tx, takeBack);
   if (refusal !== null) return answer(refusal);
   if (idempotency !== null) rememberKey(tx, idempotency, tx.target().header.lastSeq);
-  if (report !== null) tx.run({ type: 'model_call', context, ...report, ...callerOf(draft.call) });
+  if (report !== null)
+    tx.run({ type: 'model_call', context, ...report, ...callerOf(draft.call), sent });
   return tx.outcome(ENDED);
+}
+
+/** The window of the report, if it is still the present one. After the answer, it must be rebuilt from rows. */
+function sentWindow({ rows, context, header, commandFormat = 0 }: Target, report: Usage) {
+  const isPresent =
+    hasRule(commandFormat, 'reportOfPresentWindow') && report.version === header.version;
+  return isPresent ? windowNow(rows, context) : null;
 }
 
 function storeAnswer(
@@ -330,11 +361,11 @@ function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
 export function discardCall(tx: Transaction, call: string): void {
   const { context, rows } = tx;
   const { open, ended } = listDrafts(rows, context);
-  tx.add({ writes: [{ table: 'draft', context, key: call, value: null }] });
+  tx.add({ writes: draftDeletions(tx, call) });
   if (!open.includes(call)) return unlistCallAside(tx, call);
   const others = open.filter((id) => id !== call);
   tx.add({
-    writes: [draftsWrite(context, { open: others, ended })],
+    writes: [draftsWrite(tx, { open: others, ended })],
     events: [{ type: 'draft', context, draft: call }],
   });
 }

@@ -8,8 +8,8 @@ import { withAskersOfDraft } from './people/unfinished-answers.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { hasRule } from '../records/format-rules.ts';
-import { draftDueAt, encodeChunks, encodeDraft, encodeDrafts, findDraftRow, isDraftId, listDrafts, readDraft, readDraftChunks } from '../records/draft-rows.ts';
-import type { Draft, Drafts } from '../records/draft-rows.ts';
+import { draftDueAt, draftsWrite, draftWrite, encodeChunks, findDraftRow, isDraftId, listDrafts, readDraft, readDraftChunks } from '../records/draft-rows.ts';
+import type { Draft } from '../records/draft-rows.ts';
 import { findAnswer } from '../records/idempotency.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
@@ -43,7 +43,7 @@ export function openDraft(target: Target, command: CommandOf<'draft_open'>): Out
   if (oldest !== null && (!hasRule(format, 'draftEviction') || oldest.rowCount > DRAFT_STEP_ROWS_MAX)) return answer({ ok: false, code: 'too_many_drafts', open: 0 });
   const evicted = oldest === null ? [] : deleteRows(target, oldestId, oldest).writes.slice(0, -1);
   const draft = newDraft(command, target);
-  const writes = [...evicted, draftWrite(context, id, draft), draftsWrite(context, { open: [...drafts.open, id], ended: oldest === null ? drafts.ended : newer })];
+  const writes = [...evicted, draftWrite({ rows, context }, id, draft), draftsWrite({ rows, context }, { open: [...drafts.open, id], ended: oldest === null ? drafts.ended : newer })];
   return { ...answer(accepted(draft, 0)), writes };
 }
 
@@ -57,7 +57,7 @@ export function addToDraft({ rows, context, stampMs }: Target, { draft: id, offs
   const draft = readDraft(rows, context, id);
   if (draft?.state !== 'open') return refuseEnded(draft);
   if (lines.length === 0 && draft.call === undefined) return refuse('invalid_command');
-  if (lines.length === 0) return { ...answer(accepted(draft, draft.offset)), writes: [draftWrite(context, id, { ...draft, updatedAt: Math.max(stampMs, draft.updatedAt) })] };
+  if (lines.length === 0) return { ...answer(accepted(draft, draft.offset)), writes: [draftWrite({ rows, context }, id, { ...draft, updatedAt: Math.max(stampMs, draft.updatedAt) })] };
   const next = offset + countLines(lines);
   if (offset !== draft.offset) {
     const isRepeated = offset < draft.offset && isStored(rows, context, { id, draft, offset, lines });
@@ -67,7 +67,7 @@ export function addToDraft({ rows, context, stampMs }: Target, { draft: id, offs
   if (bytes > draft.bytesMax) return answer({ ok: false, code: 'draft_full', bytesMax: draft.bytesMax });
   const grown: Draft = { ...draft, offset: next, rowCount: draft.rowCount + 1, bytes, updatedAt: Math.max(stampMs, draft.updatedAt) };
   const chunks: Write = { table: 'draftChunk', context, key: `${id}/${draft.rowCount}`, value: encodeChunks({ offset, lines }) };
-  return { ...answer(accepted(grown, next)), events: [{ type: 'draft', context, draft: id }], writes: [draftWrite(context, id, grown), chunks] };
+  return { ...answer(accepted(grown, next)), events: [{ type: 'draft', context, draft: id }], writes: [draftWrite({ rows, context }, id, grown), chunks] };
 }
 
 /** Asks the writer to stop; the answer to its next chunks says so. */
@@ -75,7 +75,7 @@ export function stopDraft({ rows, context }: Target, { draft: id }: CommandOf<'d
   const draft = readDraft(rows, context, id);
   if (draft?.state !== 'open') return refuseEnded(draft);
   const stopped = { ...draft, isStopped: true };
-  return { ...answer(accepted(stopped, draft.offset)), writes: draft.isStopped ? [] : [draftWrite(context, id, stopped)] };
+  return { ...answer(accepted(stopped, draft.offset)), writes: draft.isStopped ? [] : [draftWrite({ rows, context }, id, stopped)] };
 }
 
 /** `deleted` ends an open draft now. `expired` does what is due: ends it, or deletes rows of one that ended. */
@@ -106,8 +106,8 @@ function close({ rows, context, stampMs }: Target, id: string, draft: Draft, end
   const { open, ended } = listDrafts(rows, context);
   return {
     writes: [
-      draftWrite(context, id, { ...draft, ...end, updatedAt: Math.max(stampMs, draft.updatedAt) }),
-      draftsWrite(context, { open: open.filter((other) => other !== id), ended: [...ended, id] }),
+      draftWrite({ rows, context }, id, { ...draft, ...end, updatedAt: Math.max(stampMs, draft.updatedAt) }),
+      draftsWrite({ rows, context }, { open: open.filter((other) => other !== id), ended: [...ended, id] }),
     ],
     events: [{ type: 'draft', context, draft: id }],
   };
@@ -118,10 +118,10 @@ function deleteRows({ rows, context }: Target, id: string, draft: Draft): Outcom
   const writes: Write[] = [];
   for (let number = rowCount; number < draft.rowCount; number++) writes.push({ table: 'draftChunk', context, key: `${id}/${number}`, value: null });
   if (rowCount > 0) {
-    writes.push(draftWrite(context, id, { ...draft, rowCount }));
+    writes.push(draftWrite({ rows, context }, id, { ...draft, rowCount }));
   } else {
     const { open, ended } = listDrafts(rows, context);
-    writes.push({ table: 'draft', context, key: id, value: null }, draftsWrite(context, { open, ended: ended.filter((other) => other !== id) }));
+    writes.push({ table: 'draft', context, key: id, value: null }, draftsWrite({ rows, context }, { open, ended: ended.filter((other) => other !== id) }));
   }
   return { ...answer({ ok: true, type: 'draft_end', isLeft: rowCount > 0 }), writes };
 }
@@ -133,15 +133,6 @@ function accepted({ isStopped }: Draft, offset: number): Outcome['reply'] {
 export function refuseEnded(draft: Draft | null): Outcome {
   if (draft === null || draft.state === 'open') return refuse('draft_not_found');
   return answer({ ok: false, code: 'draft_ended', reason: draft.state, seq: draft.seq });
-}
-
-export function draftWrite(context: string, id: string, draft: Draft): Write {
-  return { table: 'draft', context, key: id, value: encodeDraft(draft) };
-}
-
-export function draftsWrite(context: string, drafts: Drafts): Write {
-  const isEmpty = drafts.open.length + drafts.ended.length === 0;
-  return { table: 'draft', context, key: '', value: isEmpty ? null : encodeDrafts(drafts) };
 }
 
 /** Whether the row that begins at `offset` has these lines. */

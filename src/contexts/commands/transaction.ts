@@ -9,6 +9,7 @@ import type { ContextEvent, Outcome, Reply, Target } from '../records/outcome.ts
 import { headerWrite, type RowKey, type Rows, type Table, type Write } from '../records/tables.ts';
 import type { ArchiveCommand } from './archiving.ts';
 import type { CoolingCommand } from './cooling.ts';
+import type { ReportStep } from './usage-reports.ts';
 
 /** A command that is not made of others. */
 export type StepCommand = Exclude<
@@ -97,7 +98,7 @@ export class Transaction {
   }
 
   /** A step that is refused changes nothing. */
-  run(step: StepCommand): Reply {
+  run(step: StepCommand | ReportStep): Reply {
     const outcome = this.#apply(this.rows, step);
     if (outcome.reply.ok) this.add(outcome);
     return outcome.reply;

@@ -16,7 +16,7 @@ import { equalBytes } from '../../base/codec.ts';
 import { seqsOf } from '../../base/seq-ranges.ts';
 import { contentKey, idKey } from '../../messages/turns.ts';
 import type { Command } from '../records/commands.ts';
-import { listDrafts, readDraft, type Asked } from '../records/draft-rows.ts';
+import { draftWrite, listDrafts, readDraft, type Asked } from '../records/draft-rows.ts';
 import { hasRule } from '../records/format-rules.ts';
 import { kindOfRow } from '../records/turns/message-kinds.ts';
 import {
@@ -30,7 +30,6 @@ import { Removals } from '../records/past-messages.ts';
 import { readAuthor } from '../records/people/authors.ts';
 import type { Rows } from '../records/tables.ts';
 import { isOfModel } from '../window/floor.ts';
-import { draftWrite } from './drafts.ts';
 import { isSameInOrder } from './people/earlier-rules.ts';
 import type { Transaction } from './transaction.ts';
 
@@ -70,7 +69,7 @@ export function withWithdrawals(
       tx.run({ type: 'draft_stop', context, draft: id });
       tx.run({ type: 'draft_end', context, draft: id, reason: 'deleted' });
     } else if (asked !== draft.asked) {
-      tx.add({ writes: [draftWrite(context, id, { ...draft, asked })] });
+      tx.add({ writes: [draftWrite(tx, id, { ...draft, asked })] });
     }
   }
   return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);

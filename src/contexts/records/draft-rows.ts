@@ -1,13 +1,13 @@
 /**
  * Stored rows of drafts, and how readers find chunks in them.
  *
- *   table draft, key ''            the context's drafts by state
- *   table draft, key ID            one draft
+ *   table draft, key ''            the context's drafts by state, and the open draft of a turn
+ *   table draft, key ID            any other draft
  *   table draft, key /aside        the open drafts of calls aside, which readers do not see (calls.ts)
  *   table draftChunk, key ID/ROW   the chunks of one add; rows are numbered from 0
  */
 import { firstWhere } from '../../base/binary-search.ts';
-import { BOOL, BYTES, list, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
+import { BOOL, BYTES, list, oneOf, record, row, STRING, UINT, withOptional, withTrailing } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import { USAGE } from './budget.ts';
 import type { DraftEnd, Outcome } from './outcome.ts';
@@ -45,11 +45,22 @@ const ASKED_DRAFT = withOptional(CALL_DRAFT, 'asked', ASKED, 1);
 /** `hasAuthor`: the request that opened it named a person. Needs TURN_FORMAT. */
 const DRAFT = withOptional(ASKED_DRAFT, 'hasAuthor', BOOL, 2);
 export interface Draft extends ValueOf<typeof DRAFT> {}
-export const { encode: encodeDraft, decode: decodeDraft } = row(DRAFT);
+const { encode: encodeDraft, decode: decodeDraft } = row(DRAFT);
 
 const DRAFTS = record({ open: list(STRING), ended: list(STRING) });
 export interface Drafts extends ValueOf<typeof DRAFTS> {}
-export const { encode: encodeDrafts, decode: decodeDrafts } = row(DRAFTS);
+/**
+ * `first`: the encoded draft of `open[0]`, which then has no row of its own. Most model calls thus write and delete one row
+ * instead of two. Needs TURN_FORMAT.
+ */
+const LIST_ROW = row(withTrailing(DRAFTS, 'first', BYTES));
+type DraftList = Drafts & { readonly first?: Uint8Array };
+
+/** The rows of one context. */
+interface Place {
+  readonly rows: Pick<Rows, 'get'>;
+  readonly context: string;
+}
 
 const ASIDE_KEY = '/aside';
 const ASIDE_ROW = row(list(STRING));
@@ -69,7 +80,47 @@ export function isDraftId(id: string): boolean {
 
 /** Ids of the context's drafts, in the order of opening and of ending. */
 export function listDrafts(rows: Pick<Rows, 'get'>, context: string): Drafts {
-  return decodeDrafts(rows.get('draft', context, '')) ?? { open: [], ended: [] };
+  const { open, ended } = readList({ rows, context });
+  return { open, ended };
+}
+
+function readList({ rows, context }: Place): DraftList {
+  return LIST_ROW.decode(rows.get('draft', context, '')) ?? { open: [], ended: [] };
+}
+
+/** The encoded draft, if the list has it. */
+function draftIn({ open, first }: DraftList, id: string | undefined): Uint8Array | undefined {
+  return open[0] === id ? first : undefined;
+}
+
+function listWrite(context: string, list: DraftList): Write {
+  const isEmpty = list.open.length + list.ended.length === 0;
+  return { table: 'draft', context, key: '', value: isEmpty ? null : LIST_ROW.encode(list) };
+}
+
+/** Replaces the list. A draft in the list stays there as long as it is open. */
+export function draftsWrite(place: Place, { open, ended }: Drafts): Write {
+  const first = draftIn(readList(place), open[0]);
+  return listWrite(place.context, first === undefined ? { open, ended } : { open, ended, first });
+}
+
+/** Stores the draft of a turn in the list, as the only open one. */
+export function turnDraftWrite({ rows, context }: Place, id: string, draft: Draft): Write {
+  return listWrite(context, { open: [id], ended: listDrafts(rows, context).ended, first: encodeDraft(draft) });
+}
+
+/** Stores a draft where it is. One that ends leaves the list for a row of its own, so `draftsWrite` must follow. */
+export function draftWrite(place: Place, id: string, draft: Draft): Write {
+  const { context } = place;
+  const list = readList(place);
+  const value = encodeDraft(draft);
+  const staysInList = draft.state === 'open' && draftIn(list, id) !== undefined;
+  return staysInList ? listWrite(context, { ...list, first: value }) : { table: 'draft', context, key: id, value };
+}
+
+/** Deletes the draft's own row, if it has one. */
+export function draftDeletions(place: Place, id: string): Write[] {
+  return draftIn(readList(place), id) === undefined ? [{ table: 'draft', context: place.context, key: id, value: null }] : [];
 }
 
 export function listAside(rows: Pick<Rows, 'get'>, context: string): readonly string[] {
@@ -81,7 +132,7 @@ export function asideWrite(context: string, ids: readonly string[]): Write {
 }
 
 export function readDraft(rows: Pick<Rows, 'get'>, context: string, id: string): Draft | null {
-  return id === '' ? null : decodeDraft(rows.get('draft', context, id));
+  return id === '' ? null : decodeDraft(draftIn(readList({ rows, context }), id) ?? rows.get('draft', context, id));
 }
 
 export function readDraftChunks(rows: Pick<Rows, 'get'>, context: string, id: string, rowNumber: number): DraftChunks | null {
@@ -118,7 +169,7 @@ export function discardDrafts(rows: Rows, context: string, { withOpen }: { withO
   const { open, ended } = listDrafts(rows, context);
   const discarded = withOpen ? [...open, ...ended] : ended;
   if (discarded.length === 0) return { writes: [], events: [] };
-  const list = withOpen || open.length === 0 ? null : encodeDrafts({ open, ended: [] });
+  const list = draftsWrite({ rows, context }, { open: withOpen ? [] : open, ended: [] });
   const deleted = discarded.map((key): Write => ({ table: 'draft', context, key, value: null }));
-  return { writes: [...deleted, { table: 'draft', context, key: '', value: list }], events: discarded.map((draft) => ({ type: 'draft', context, draft })) };
+  return { writes: [...deleted, list], events: discarded.map((draft) => ({ type: 'draft', context, draft })) };
 }

@@ -107,6 +107,10 @@ const FIRST_FORMAT = {
   skeletons: TURN_FORMAT,
   /** A turn checks the revision without a `put`, and also its checksum key (commands/calls.ts). */
   checkedPlans: TURN_FORMAT,
+  /** The open draft of a turn is stored in the list of drafts (draft-rows.ts). */
+  turnDraftInList: TURN_FORMAT,
+  /** The end of a call takes the window of its report before it stores the answer (commands/calls.ts). */
+  reportOfPresentWindow: TURN_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;
