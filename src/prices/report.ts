@@ -133,7 +133,7 @@ function reportOf(
   };
   const tier = nameIn(fields.service_tier || rawOf(fields)['service_tier']);
   const call = { usage: fields.usage ?? {}, model: details.model, tier };
-  const extras = extrasOfCall(call, passes[0]?.units ?? {});
+  const extras = extrasOfCall(call, passes.at(0)?.units ?? {});
   const billing = {
     id: storedId(fields.id ?? '', inputTokens),
     provider,

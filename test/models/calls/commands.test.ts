@@ -12,10 +12,7 @@ import {
   resultOf,
   withResult,
   type Command,
-  type CommandOf,
-  type NewMessage,
   type TurnChanges,
-  type Usage,
 } from '../../../src/contexts/index.ts';
 import { screen } from '../../../src/replication/keep-out-of-log.ts';
 import { edit } from '../../contexts/models/edits.ts';
@@ -37,62 +34,12 @@ import {
   usage as usageOf,
   user,
 } from '../../support/contexts-fixture.ts';
-import { plainCall } from './made-call.ts';
+import { begin, end, report } from './call-commands.ts';
 
 const NOW = 1_700_000_000_000;
 const NO_BYTES = new Uint8Array();
 const KEY = { key: 'k', digest: Uint8Array.of(1) };
 const CHUNKS = [{ offset: 0, lines: Buffer.from('1\n2') }];
-
-const report = (id: string, inputTokens = 0): Usage =>
-  plainCall({ id, inputTokens, version: 1, model: 'm' });
-
-function begin(call: string, turn: Partial<TurnChanges> | null): CommandOf<'call_begin'> {
-  const plain = {
-    ifVersion: 0,
-    arrivalVersion: turn?.ifVersion ?? 0,
-    replaces: '',
-    idempotency: null,
-    put: null,
-    edits: [],
-    append: null,
-    copies: [],
-  };
-  const draft = { ttlSeconds: 10, metadataText: Buffer.from('{}'), bytesMax: 1000 };
-  return {
-    type: 'call_begin',
-    context: 'c',
-    call,
-    report: report(call),
-    ...draft,
-    create: {},
-    turn: turn && { ...plain, ...turn },
-  };
-}
-
-function end(
-  call: string,
-  answer: NewMessage | null,
-  more: Partial<CommandOf<'call_end'>> = {},
-): Command {
-  const result = {
-    status: 'completed',
-    isRefused: false,
-    error: null,
-    firstTokenMs: 1,
-    durationMs: 2,
-  } as const;
-  const plain = { chunks: [], idempotency: null, takeBack: null };
-  return {
-    type: 'call_end',
-    context: 'c',
-    call,
-    report: withResult(report(call, 50), result),
-    answer: answer && append([answer]),
-    ...plain,
-    ...more,
-  };
-}
 
 const erase = (seq: number): Command => edit(seq, null, { erase: true });
 const expire = (draft: string): Command => ({
