@@ -281,7 +281,8 @@ export function endCall(tx: Transaction, command: End, format: number): Outcome 
   const hasReaders = chunks.length > 0 || draft.rowCount > 0;
   if (!hasReaders) discardCall(tx, call);
   const target = { ...tx.target(), commandFormat: format };
-  const sent = report && sentWindow(target, report);
+  // The report is nearly always of this window. After the answer, it would be rebuilt from rows.
+  const view = hasRule(format, 'reportOfPresentWindow') ? windowNow(tx.rows, context) : null;
   const answered = command.answer && withAskersOfDraft(target, draft, command.answer);
   const reply = storeAnswer(tx, { ...command, answer: answered }, hasReaders);
   if (!reply.ok) return answer(reply);
@@ -290,15 +291,8 @@ export function endCall(tx: Transaction, command: End, format: number): Outcome 
   if (refusal !== null) return answer(refusal);
   if (idempotency !== null) rememberKey(tx, idempotency, tx.target().header.lastSeq);
   if (report !== null)
-    tx.run({ type: 'model_call', context, ...report, ...callerOf(draft.call), sent });
+    tx.run({ type: 'model_call', context, ...report, ...callerOf(draft.call), view });
   return tx.outcome(ENDED);
-}
-
-/** The window of the report, if it is still the present one. After the answer, it must be rebuilt from rows. */
-function sentWindow({ rows, context, header, commandFormat = 0 }: Target, report: Usage) {
-  const isPresent =
-    hasRule(commandFormat, 'reportOfPresentWindow') && report.version === header.version;
-  return isPresent ? windowNow(rows, context) : null;
 }
 
 function storeAnswer(

@@ -24,8 +24,8 @@ const PROVING_REPORTS = 3;
 /** A report below this share (1/4) of our count lacks its cached tokens. */
 const SHARE_MIN = 4;
 
-/** `sent`: the window at the report's version, if the command around this step has it at hand. */
-export type ReportStep = CommandOf<'usage' | 'model_call'> & { readonly sent?: WindowView | null };
+/** `view`: a window that the command around this step has at hand. It serves if it has the report's version. */
+export type ReportStep = CommandOf<'usage' | 'model_call'> & { readonly view?: WindowView | null };
 
 export function reportUsage(given: Target, command: ReportStep): Outcome {
   const { type, inputTokens, outputTokens, cachedTokens, toolTokens, details } = command;
@@ -38,7 +38,7 @@ export function reportUsage(given: Target, command: ReportStep): Outcome {
   const target = hourTokens === undefined ? given : { ...given, header: withRules(given.header, { hasHourMarks: hourTokens > 0 }) };
   const { rows, context, header } = target;
   const isBilled = type === 'model_call' && details?.refused !== true;
-  const sent = command.sent?.version === version ? command.sent : windowAt(rows, context, version);
+  const sent = command.view?.version === version ? command.view : windowAt(rows, context, version);
   // A call was paid, even if its window is in the archive by now or its context has ended.
   const isBillOnly = isBilled && header.rules !== undefined && (header.status !== 'active' || (sent !== null && 'code' in sent));
   if (header.status !== 'active' && !isBillOnly) return refuse('context_tombstoned');
