@@ -46,6 +46,8 @@ export class Gateway {
   readonly #calls = new Set<AbortController>();
   /** Calls, and the writes that follow them. */
   readonly #work = new Set<Promise<unknown>>();
+  /** An open connection may still bring a call, whose upstream is closed by then. */
+  #isClosed = false;
 
   constructor(options: GatewayOptions) {
     const { callsMax: running } = options;
@@ -61,6 +63,7 @@ export class Gateway {
       while (this.#work.size > 0) await Promise.allSettled(this.#work);
     };
     await within(MODEL_ANSWERS_MS - LAST_WRITES_MS, settled(), undefined);
+    this.#isClosed = true;
     for (const abort of this.#calls) abort.abort(stopping());
     await within(LAST_WRITES_MS, settled(), undefined);
     for (const upstream of this.#options.upstreams) await upstream.close();
@@ -132,6 +135,7 @@ export class Gateway {
     call.onLeave(() => abort.abort(programLeft()));
     this.#calls.add(abort);
     try {
+      if (this.#isClosed) throw stopping({ outcome: 'not_applied' });
       await this.#track(work(parts, abort));
     } finally {
       clearTimeout(timer);
