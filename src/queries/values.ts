@@ -30,7 +30,7 @@ export type AppLabels = Pick<ContextInfo, 'metadata' | 'retained' | 'app'>;
 
 /** In cluster time. */
 export interface ChangeTimes {
-  /** Of the version at which messages were erased last; 0 if there is none, or the context is cold. */
+  /** Of the version at which messages were erased last; 0 if there is none, or it is not known. */
   readonly erasedAt: number;
   /** Of the newest message. */
   readonly appendedAt: number;

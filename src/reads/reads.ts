@@ -83,13 +83,14 @@ export class ContextReads {
     return answer ?? this.requests.sendToAny(router.hostsOf(group), { ...request, client: client() }, deadline);
   }
 
-  /** Reads a state that has all answered writes of this node. A write that is answered with it stays linearizable. */
+  /** The read for the answer of a write. It sees at least all writes of this node that were answered, and needs no barrier. */
   async readAfterWrite(id: string, verb: ReadVerb): Promise<WindowAnswer> {
     const { timeoutMs, router } = this.options;
     const group = groupOf(id);
     // Before this format, a leader may be of the previous release, whose replies name no index.
     const mayWait = router.hasFormat(TURN_FORMAT) && router.readsHere(group);
     const isApplied = mayWait && (await this.ownWrites.applied(group, timeoutMs));
+    // Every context has the version 0, so only a missing one is confirmed by a barrier.
     const answer = isApplied ? await this.readHere({ id, verb, consistency: 'linearizable', afterVersion: 0 }, timeoutMs, NO_CLIENT) : null;
     return answer ?? this.read(id, verb, 'linearizable');
   }

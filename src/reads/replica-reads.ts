@@ -87,8 +87,8 @@ function contextJson({ id, header }: Log, config: ContextConfig, { withIncarnati
 function changeTimes({ rows, id, header }: Log): ChangeTimes {
   const appendedAt = lastMessageAt(header);
   if (header.erasedVersion === 0 || isCold(header)) return { erasedAt: 0, appendedAt };
-  // The erasure of a removed message makes no version, so its version may be that of any write.
-  return { erasedAt: editAt(rows, id, header.erasedVersion)?.stampMs ?? header.updatedAt, appendedAt };
+  // The erasure of a message that was removed before makes no version, and so has no time.
+  return { erasedAt: editAt(rows, id, header.erasedVersion)?.stampMs ?? 0, appendedAt };
 }
 
 function encodeSettings(config: ContextConfig, revision: number): Buffer {

@@ -16,13 +16,14 @@ const ROWS_MAX = {
   marked: 10,
   revision: 1,
 } as const satisfies Partial<Record<Table, number>>;
+const CALL_TABLES: ReadonlySet<string> = new Set(Object.keys(ROWS_MAX));
 /** Memory of a row beside its bytes. */
 const ROW_BYTES = 256;
 
 export type CallTable = keyof typeof ROWS_MAX;
 
 export function isOfCalls(table: Table): table is CallTable {
-  return table === 'cost' || table === 'draft' || table === 'marked' || table === 'revision';
+  return CALL_TABLES.has(table);
 }
 
 interface Row<Key> {

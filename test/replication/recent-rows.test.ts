@@ -94,6 +94,15 @@ test('a model call reads nothing from storage', async () => {
   assert.equal(pair.storage.reads, 0);
 });
 
+test('the rows of a draft count towards the size of the cache', () => {
+  const pair = new Pair();
+  const draft = { ttlSeconds: 10, metadataText: Buffer.from('{}'), bytesMax: 1000, openMax: 1 };
+  pair.run({ type: 'draft_open', context: 'c', draft: 'd', ...draft });
+  const { cache } = pair.machine;
+  assert.ok(cache.entry('c').recent?.get('draft', 'd'));
+  assert.equal(cache.size, cache.entry('c').size);
+});
+
 test('a new message of a rendered context is cached until its first read', () => {
   const pair = new Pair();
   pair.render();

@@ -83,7 +83,7 @@ function openTurn(
 ): void {
   const { context } = tx;
   const { open, ended } = listDrafts(tx.rows, context);
-  // A further command of a call finds its draft, which stays where it is.
+  // A question of very many messages comes in several commands. The first one chooses the draft's place.
   const isInList = hasRule(format, 'turnDraftInList') && !open.includes(call);
   const writes = isInList
     ? [turnDraftWrite(tx, call, draft)]
@@ -203,7 +203,7 @@ function staleRefusal(header: ContextHeader, turn: TurnChanges, format: number):
   if (expected === -1 || !hasRule(format, 'checkedPlans')) return null;
   const { configRevision: found, version } = header;
   if (expected !== found) return { ok: false, code: 'revision_conflict', expected, found };
-  // The plan has read a key. The erasure of a removed message deletes it, and makes no version.
+  // The plan has read the checksum key. The erasure of a removed message deletes it, and makes no version.
   if (turn.checksumKey === undefined && header.checksumKey === undefined)
     return { ok: false, code: 'conflict', expected: version, found: version };
   return null;

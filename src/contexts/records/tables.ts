@@ -27,7 +27,7 @@ export type Table =
   | 'expired' // key ''. As `purging`, after an expiry (retention.ts)
   | 'uncleaned' // key ''. As `expired`, once only files have their bytes
   | 'reserved' // key ''. The time until which a purged context keeps an id that the store chose
-  | 'draft' // key draft id; '' lists the context's drafts (drafts.ts)
+  | 'draft' // key draft id; '' lists the context's drafts, and has that of a turn (draft-rows.ts)
   | 'draftChunk' // key draft id/row number
   | 'attachment' // key SHA-256; '' lists those that wait for their message (attachments.ts)
   | 'attachmentPiece' // key SHA-256/piece

@@ -118,6 +118,9 @@ interface FirstReads {
 /**
  * The local read may be older than the request's arrival, and the linearizable one newer, since a
  * refused plan may lie between them. If they differ, the times of the changes decide.
+ *
+ * This node's cluster time trails the leader's by at most the delay of a link (transport/clock.ts),
+ * and a commit takes a round trip. So a change that was acknowledged before the arrival counts as earlier.
  */
 async function arrivalOf(
   conversation: StoredConversation,

@@ -9,7 +9,8 @@
  *   no answer with its Idempotency-Key       the keys
  *   `checksum_key`                           that no erasure has deleted it
  *
- * Any other outcome, and any refusal of the command, is planned again from a linearizable read.
+ * Any other outcome, and a refusal of the command, is planned again from a linearizable read. Only
+ * after a lost reply is a refusal for an erasure final: the erasure may have taken the call's own question.
  */
 import type { CallSettings } from '../plan/settings.ts';
 import type { PlannedTurn } from './finding.ts';

@@ -30,14 +30,18 @@ export async function storedTexts(url: string, id: string): Promise<string[]> {
 }
 
 /** Serves the API and a gateway on one node of a mesh. Resolves to its URL. */
-export async function serveGateway({ store }: MeshNode, upstreamUrl: string): Promise<string> {
+export async function serveGateway(
+  { store }: MeshNode,
+  upstreamUrl: string,
+  mayRefuseWrites = (): boolean => false,
+): Promise<string> {
   const gateway = new Gateway({
     store,
     logger: console,
     metrics: { modelCalled() {}, callsUnstored: { inc() {} } },
     unbilled: new UnbilledCalls({ store, logger: console, file: null }),
     callsMax: 10,
-    mayRefuseWrites: () => false,
+    mayRefuseWrites,
     upstreams: [new Upstream({ url: upstreamUrl, key: null, timeoutMs: 60_000 })],
   });
   const { app } = await startApp({}, { store, gateway });

@@ -5,6 +5,8 @@ import { groupOf } from '../../../src/base/context-id.ts';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { ApiError } from '../../../src/base/errors.ts';
 import { ROOM_FORMAT } from '../../../src/contexts/index.ts';
+import type { ModelCall } from '../../../src/gateway/call.ts';
+import { Gateway } from '../../../src/gateway/gateway.ts';
 import { Mesh, until } from '../../support/mesh.ts';
 import { say, startModel } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
@@ -16,7 +18,8 @@ const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
 const mesh = await Mesh.start(3, { groups, timeoutMs });
 const node = mesh.node('node-3');
 const current = await serveGateway(mesh.node('node-1'), model.url);
-const lagging = await serveGateway(node, model.url);
+const cluster = { mayRefuseWrites: () => false };
+const lagging = await serveGateway(node, model.url, () => cluster.mayRefuseWrites());
 after(() => mesh.close());
 
 /**
@@ -65,6 +68,12 @@ function delayProposal(t: TestContext, meanwhile: () => Promise<unknown>): void 
     await meanwhile();
     return propose(...proposal);
   });
+}
+
+function usePreviousFormat(t: TestContext): void {
+  const { topology } = mesh;
+  t.after(() => (mesh.topology = topology));
+  mesh.topology = { ...topology, formats: { ...topology.formats, command: ROOM_FORMAT } };
 }
 
 /** The texts that the model got last. */
@@ -293,6 +302,59 @@ test('an erasure after the arrival of a call ends it, although its first plan is
   assert.deepEqual([model.seen.length, await stored()], [calls, '']);
 });
 
+test('an erasure before the arrival does not end a call that an append overtakes', async (t) => {
+  const { ask, change } = await startChat(t, 'contexts');
+  await change('DELETE', '/messages/1');
+  await change('POST', '/messages', { message: user('x') });
+  await change('DELETE', '/messages/1?erase=true');
+  delayProposal(t, () => change('POST', '/messages', { message: user('y') }));
+  await ask(lagging, 'Q2');
+});
+
+test('a call that its retry overtakes gets the answer of the retry', async (t) => {
+  const { ask, stored } = await startChat(t, 'contexts');
+  delayProposal(t, () => ask(current, 'Q2', { 'x-stainless-retry-count': '1' }));
+  assert.equal((await ask(lagging, 'Q2')).headers.get('idempotent-replayed'), 'true');
+  assert.equal(await stored(), 'Q1 A1 Q2 A2');
+});
+
+test('a call is confirmed first while writes may be refused', async (t) => {
+  const { ask, barriers } = await startChat(t, 'contexts');
+  t.mock.method(cluster, 'mayRefuseWrites', () => true);
+  await ask(lagging, 'Q2');
+  assert.equal(barriers(), 1);
+});
+
+test('the limit of an application that the context has left refuses no call', async (t) => {
+  const { ask, change, lagAgain } = await startChat(t, 'contexts');
+  await change('PATCH', '/metadata', { metadata: { app: 'spent' } });
+  await lagAgain();
+  await change('PATCH', '/metadata', { metadata: { app: 'other' } });
+  const limits = {
+    apps: { of: () => ({ scope: 'all' }) },
+    async assertBelowLimit(app: string) {
+      if (app === 'spent') throw new ApiError('forbidden', 'The limit is reached.');
+    },
+  };
+  const { answer } = Gateway.prototype;
+  t.mock.method(Gateway.prototype, 'answer', function (this: Gateway, given: ModelCall) {
+    return answer.call(this, { ...given, ...limits } as never);
+  });
+  await ask(lagging, 'Q2');
+});
+
+test('the window of a repeated append is confirmed, since an erasure may have followed', async (t) => {
+  const { id, change, lagAgain } = await startChat(t, 'contexts');
+  const body = { message: user('Q2'), window: true };
+  const append = (base: string) =>
+    call(`${base}/v1/contexts/${id}/messages`, 'POST', body, { 'idempotency-key': 'k' });
+  await append(current);
+  const barriers = await lagAgain();
+  await change('DELETE', '/messages/1?erase=true');
+  assert.equal((await append(lagging)).headers.get('idempotent-replayed'), 'true');
+  assert.equal(barriers(), 1);
+});
+
 test('a question that repeats an answered retry is a new turn', async (t) => {
   const { ask, stored } = await startChat(t, 'contexts');
   await ask(current, 'Q2', { 'x-stainless-retry-count': '1' });
@@ -332,10 +394,17 @@ test("a context that others have joined does not get a caller's user", async (t)
   assert.deepEqual((await change('GET', ''))['metadata'], {});
 });
 
+test('in the format of the previous release, a PUT reads its answer after a barrier', async (t) => {
+  usePreviousFormat(t);
+  const { id, barriers } = await startChat(t, 'contexts');
+  const unappliedWrite = t.mock.method(node.router, 'unappliedWrite', () => null);
+  const { json } = await call(`${lagging}/v1/contexts/${id}`, 'PUT', { token_budget: 7000 });
+  assert.deepEqual([json['token_budget'], unappliedWrite.mock.callCount()], [7000, 0]);
+  assert.ok(barriers() > 0);
+});
+
 test('in the format of the previous release, a call still checks the settings', async (t) => {
-  const { topology } = mesh;
-  t.after(() => (mesh.topology = topology));
-  mesh.topology = { ...topology, formats: { ...topology.formats, command: ROOM_FORMAT } };
+  usePreviousFormat(t);
   const { send, ask, change, lagAgain } = await startChat(t, 'contexts');
   await change('PATCH', '/metadata', { metadata: { user_id: 'ada' } });
   await lagAgain();
