@@ -1,7 +1,7 @@
 /**
- * The people who have written in a context that is not theirs, or have edited others' messages. Each
- * has a row in the table `author` and a term in the index (metadata-index.ts). Both stay on the
- * nodes when the context is cold.
+ * Index of the people who have written in a context that they do not own, or have edited other
+ * people's messages. Each has a row in the table `author` and a term in the metadata index
+ * (../metadata-index.ts). Both stay on the nodes when the context is cold.
  */
 import { ASCENDING, BOOL, list, record, row, STRING, UINT } from '../../../base/codec.ts';
 import { withTrailing, type ValueOf } from '../../../base/codec.ts';
@@ -10,25 +10,25 @@ import { union } from '../../../base/seq-ranges.ts';
 import { authorTerm, termAddition, termRemoval } from '../metadata-index.ts';
 import type { RowKey, Rows, Write } from '../tables.ts';
 
-/** Bounds of the ranges in `edited`. Beyond it, one range covers them all. */
+/** Limit on the range bounds (two per range) in `edited`. Above it, the ranges merge into one. */
 const EDITED_BOUNDS_MAX = 128;
 
-/** The ways in which her words may be outside her own messages. */
+/** Traces: the ways in which a person's words may have got outside that person's own messages. */
 const TRACES = record({
-  /** She created it or asked first, so a title or a system prompt may repeat her. */
+  /** The person created the context or asked first, so a title or system prompt may quote them. */
   isOpener: BOOL,
   hasSetMetadata: BOOL,
-  /** Ranges of the others' messages that she has edited or voted on. */
+  /** Seq ranges of other people's messages that the person has edited or voted on. */
   edited: ASCENDING,
 });
 export interface Traces extends ValueOf<typeof TRACES> {}
 export const NO_TRACES: Traces = { isOpener: false, hasSetMetadata: false, edited: [] };
 
 const BASE_AUTHOR = record({
-  /** The versions between which she has written. */
+  /** The first and the last context version at which the person has written. */
   firstVersion: UINT,
   lastVersion: UINT,
-  /** Her drafts and model calls that may still be open. */
+  /** Ids of the person's drafts and model calls that may still be open. */
   drafts: list(STRING),
 });
 /** `traces`: from ROOM_FORMAT on. */
@@ -38,7 +38,7 @@ const AUTHOR_ROW = row(AUTHOR);
 
 type Source = Pick<Rows, 'get'>;
 
-/** JSON leaves no control characters, which storage keys cannot hold. */
+/** The person's id as a JSON string. That escapes control characters, which keys cannot contain. */
 function keyOf(person: string): string {
   return JSON.stringify(person);
 }
@@ -47,13 +47,16 @@ export function readAuthor(rows: Source, context: string, person: string): Autho
   return AUTHOR_ROW.decode(rows.get('author', context, keyOf(person)));
 }
 
-/** '' if the row is no person's (leftovers.ts). */
+/** The person id in an `author` key; '' for the key of a leftovers row (leftovers.ts). */
 export function personInKey(key: RowKey): string {
   const person = parseOr(String(key), null);
   return typeof person === 'string' ? person : '';
 }
 
-/** Before ROOM_FORMAT, a former owner and a first speaker got the first version. */
+/**
+ * The author's traces. Rows from before ROOM_FORMAT have none. In those, `firstVersion` 1 marks a
+ * former owner or the first speaker, who counts as the opener.
+ */
 export function tracesOf(author: Author | null): Traces {
   return author?.traces ?? { ...NO_TRACES, isOpener: author?.firstVersion === 1 };
 }
@@ -67,7 +70,10 @@ export function withTraces(earlier: Traces, later: Traces): Traces {
   };
 }
 
-/** Null unless the row has traces. A restore derives any other from the messages. */
+/**
+ * Decodes an author row from a backup. Null unless it has traces: a restore does not copy rows
+ * without traces, but derives them from the messages.
+ */
 export function decodeTracedAuthor(bytes: Uint8Array): Author | null {
   const author = AUTHOR_ROW.decode(bytes);
   return author?.traces === undefined ? null : author;
@@ -90,7 +96,7 @@ export function authorRowWrites(
   return [write, ...authorRowIndexing(rows, context, key)];
 }
 
-/** The term of a row that is about to be written, unless the row exists. */
+/** The index writes for an author row that is about to be written; none if the row exists. */
 export function authorRowIndexing(rows: Source, context: string, key: RowKey): Write[] {
   if (rows.get('author', context, key) !== undefined) return [];
   return termAddition(rows, authorTerm(context, String(key)), context);

@@ -1,16 +1,20 @@
 /**
- * The person who made a model call. Its record has the seq of one of her messages and not her id,
- * so the erasure of her messages also takes her name from her calls.
+ * Links a model call to the person who made it. The call's record stores the seq of one of the
+ * person's messages instead of the person's id. Erasing those messages thus also anonymises the
+ * calls.
  */
 import type { Usage } from '../budget.ts';
 import type { Origin } from '../commands.ts';
 import { decodeMessageRow } from '../message.ts';
 import type { Target } from '../outcome.ts';
 
-/** The newest messages, which are searched for one of hers. */
+/** How many of the newest messages are searched for a message by the caller. */
 const SEARCHED_MAX = 64;
 
-/** Empty if the call names nobody, or she has no such message. Needs ROOM_FORMAT. */
+/**
+ * The seq of the caller's newest message, as `authorSeq`. Empty if the request names no person, or
+ * that person has no recent message. Needs ROOM_FORMAT.
+ */
 export function callerIn(
   { rows, context, header }: Target,
   origin: Origin | undefined,
@@ -24,7 +28,7 @@ export function callerIn(
   return {};
 }
 
-/** For a later report of the same call. */
+/** Copies the caller from an earlier report of a call, for a later report of the same call. */
 export function callerOf(earlier: Usage | undefined): Pick<Usage, 'authorSeq'> {
   return earlier?.authorSeq === undefined ? {} : { authorSeq: earlier.authorSeq };
 }

@@ -1,6 +1,7 @@
 /**
- * The people whose listings a context has left, by a purge, an erasure or a change of its owner.
- * Their feeds must still report it, so the table `departed` has their hashes for a cursor's life.
+ * Departures: the people from whose listings a context has disappeared, through a purge, an erasure
+ * or a change of owner. Their change feeds must still report that, so the table `departed` keeps
+ * the hashes of their ids for as long as a feed cursor is valid.
  */
 import { list, record, row, UINT } from '../../../base/codec.ts';
 import { RESERVED_MS } from '../retention.ts';
@@ -17,7 +18,7 @@ function departuresOf(rows: Source, context: string) {
   return DEPARTURES.decode(rows.get('departed', context, '')) ?? [];
 }
 
-/** By `personHash`. */
+/** The `personHash` of each person who has recently lost their share in the context. */
 export function departedHashes(rows: Source, context: string): number[] {
   return departuresOf(rows, context).map(({ hash }) => hash);
 }

@@ -1,11 +1,13 @@
 /**
- * Keeps a write that began before an erasure by person, metadata or prefix from outliving it. Such a
- * write may create a context in any group, so the erasure leaves a fence in each: the time, and a
- * hash of the person or of each part of the filter. A fence refuses the earlier writes that have all
- * its hashes. The erasure sets it in two rounds, and then looks for contexts once more:
+ * Erasure fences stop a write that began before an erasure (by person, metadata or id prefix) from
+ * storing data after it. Such a write may create a context in any group, so the erasure stores a
+ * fence in every group: its time, and a hash of the person or of each part of the filter. A write
+ * is refused if it began before that time and matches all the fence's hashes. The erasure sets the
+ * fence in two rounds, and then searches for contexts once more:
  *
- *   after round 1   the leader keeps late writes out of the log (src/replication/keep-out-of-log.ts). Those
- *                   that it had let in before are applied, so the last look finds and erases them.
+ *   after round 1   the leader keeps late writes out of the Raft log
+ *                   (src/replication/keep-out-of-log.ts). Writes that are already in the log are
+ *                   applied, and the final search finds and erases them.
  *   after round 2   apply refuses them too, in case a new leader has not applied round 1 yet.
  */
 import { BOOL, list, record, row, UINT } from '../../../base/codec.ts';
@@ -17,13 +19,18 @@ import { namesIn, type Labels } from './ownership.ts';
 import type { Rows } from '../tables.ts';
 import { plainId, storedId, tenantOf } from '../tenants.ts';
 
-/** Outlasts the retries of clients, and the pause of a frozen node. */
+/** How long a fence is kept: longer than a client retries, or a frozen node stays paused. */
 const KEPT_MS = 86_400_000;
-/** Rows of a group, so that a day of many erasures leaves each small. */
+/**
+ * A group's fences are spread over this many rows, so that each stays small under many erasures.
+ */
 const BUCKETS = 256;
 
 const FENCES = row(list(record({ hashes: list(UINT), atMs: UINT, isFinal: BOOL })));
-/** Time of the group's newest fence. Nearly all writes began later, and read nothing else. */
+/**
+ * Time of the group's newest fence. Nearly all writes began after it, and so need to read only this
+ * row.
+ */
 const NEWEST = row(UINT);
 
 type Source = Pick<Rows, 'get'>;
@@ -37,7 +44,10 @@ export function filterHashes(prefix: string, terms: Iterable<string>): number[] 
   return [prefixHash(prefix), ...Array.from(terms, termHash)];
 }
 
-/** The control characters keep a prefix or a term apart from a person of that name. */
+/**
+ * The leading control character keeps the hash of a prefix (or, below, of a term) distinct from
+ * that of a person with the same id.
+ */
 function prefixHash(prefix: string): number {
   return hashOf(`\x01${prefix}`);
 }
@@ -48,11 +58,13 @@ function termHash(term: string): number {
 
 export function setFence(rows: Source, stampMs: number, command: CommandOf<'fence'>): Outcome {
   const { hashes, isFinal } = command;
-  // A write reads the buckets of all its hashes, so any will do. Many filters may share one hash.
+  // A write checks the buckets of all its hashes, so the fence can go in the bucket of any of its
+  // own. The emptiest is chosen, because many filters may share one hash.
   const buckets = hashes.map(bucketOf).map((key) => ({ key, fences: fencesIn(rows, key) }));
   const isRepeated = (fence: { hashes: readonly number[] }) =>
     fence.hashes.join() === hashes.join();
-  // A repeat replaces its fence, also one that wrong clocks have set in the future.
+  // A repeated erasure replaces its earlier fence, even if a wrong clock dated that fence in the
+  // future. Otherwise that fence would keep refusing new writes.
   const bucket =
     buckets.find(({ fences }) => fences.some(isRepeated)) ??
     buckets.toSorted((a, b) => a.fences.length - b.fences.length)[0];
@@ -74,7 +86,10 @@ export function newestFence(rows: Source): number {
   return NEWEST.decode(rows.get('fence', '', '')) ?? 0;
 }
 
-/** Whether the command names a person, or creates a context, that an erasure has covered since it began. */
+/**
+ * Whether a fence refuses the command: since its request began, an erasure has covered a person
+ * that it names or the context that it would create.
+ */
 export function isFenced(rows: Rows, command: Command, { round }: { round: 1 | 2 }): boolean {
   const { origin } = command;
   if (origin === undefined || origin.beganAt >= newestFence(rows)) return false;
@@ -98,7 +113,8 @@ function hashesOf(rows: Rows, command: Command): number[] {
   const tenant = tenantOf(context);
   const people = peopleIn(command).map((person) => personHash(tenant, person));
   const settings = creationIn(command);
-  // An erasure by a filter finds a context that exists, and its purge refuses late writes.
+  // Filter hashes matter only for a command that creates its context. If the context exists, the
+  // erasure finds and purges it, and a purged context refuses late writes anyway.
   if (settings === null || rows.header(context) !== undefined) return people;
   const terms = storedTerms(tenant, { metadataText: new Uint8Array(), ...settings });
   const id = plainId(context);

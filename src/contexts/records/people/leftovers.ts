@@ -1,6 +1,7 @@
 /**
- * The contexts in which an erasure may have left words of its person. Each has a row in the table
- * `author` under her hash, so the index finds it until it is purged.
+ * Leftovers: contexts that may still contain words of an erased person, for example in a title.
+ * Each gets a row in the table `author`, keyed by the hash of the person's id, so that the index
+ * finds the context until it is purged.
  */
 import { textOf } from '../../../base/codec.ts';
 import { asObject, parseOr } from '../../../base/json.ts';
@@ -16,12 +17,12 @@ import { APP_FIELD, USER_FIELD } from './ownership.ts';
 
 const NOBODY: Author = { firstVersion: 0, lastVersion: 0, drafts: [], traces: NO_TRACES };
 
-/** The key of a person is a JSON string, so this object is nobody's. */
+/** The key of a leftovers row: a JSON object, so it cannot equal a person's key, a JSON string. */
 function keyOf(tenant: string, person: string): string {
   return JSON.stringify({ leftovers: personHash(tenant, person) });
 }
 
-/** In its stored form. */
+/** The index term, in its stored form, that finds the contexts with leftovers of `person`. */
 export function leftoversTerm(tenant: string, person: string): string {
   return authorTerm(storedId(tenant, ''), keyOf(tenant, person));
 }
@@ -30,7 +31,10 @@ export function leftoversWrites(rows: Rows, context: string, person: string): Wr
   return authorRowWrites(rows, { context, key: keyOf(tenantOf(context), person) }, NOBODY);
 }
 
-/** Whether the metadata or others' messages may have her words, once her own messages are erased. */
+/**
+ * Whether the author's words may remain in the context's metadata or in other people's messages,
+ * after the author's own messages are erased.
+ */
 export function leavesTraces({ rows, context, config }: Target, author: Author | null): boolean {
   const { isOpener, hasSetMetadata, edited } = tracesOf(author);
   if (minus(edited, erasedSeqs(rows, context)).length > 0) return true;

@@ -1,15 +1,16 @@
 /**
- * The person and the application that a context belongs to. Clients replace metadata at will, so
- * the settings keep both apart from it. commands/people/owner.ts applies these rules to each write.
+ * The person and the application that a context belongs to. Clients may replace the metadata at any
+ * time, so both are stored in a separate field of the settings. commands/people/owner.ts applies
+ * these rules to each write:
  *
- *   write                                   owner   basis     an erasure of Ada takes
- *   Ada creates it, or forks it             ada     created   all of it
+ *   write                                   owner   basis     an erasure of Ada removes
+ *   Ada creates the context, or forks it    ada     created   the whole context
  *   then Bob writes or votes                none              her messages
- *   a backend creates it, and Ada asks      ada     alone     all of it
+ *   a backend creates it, and Ada asks      ada     alone     the whole context
  *   then the backend posts, without a name  none              her messages
- *   the program sets user_id to ada         ada     named     all of it, even if others write
- *   a PUT leaves user_id out                ada     named     all of it
- *   the program changes user_id to bob      bob     named     nothing: her messages are his
+ *   the program sets user_id to ada         ada     named     the whole context, whoever writes
+ *   a PUT leaves user_id out                ada     named     the whole context
+ *   the program changes user_id to bob      bob     named     nothing: her messages are now Bob's
  */
 import {
   BOOL,
@@ -34,20 +35,26 @@ const BASE_OWNERSHIP = record({
   /** '': nobody. */
   owner: STRING,
   /**
-   * `history`: it is anonymous, and a request of the owner has repeated all of it.
-   * `first`: she spoke first, before ROOM_FORMAT. Only its messages tell whether she is alone.
+   * Why `owner` owns the context. The table above explains `named`, `created` and `alone`.
+   * `history`: a guess. The context is anonymous, and a request of the owner repeated all its
+   * messages as its history.
+   * `first`: the owner spoke first, before ROOM_FORMAT. Only the messages show whether anybody
+   * else, such as a backend, has posted too.
    */
   basis: oneOf('named', 'first', 'history', 'created', 'alone'),
-  /** Others than the owner have written. The table `author` lists them (authors.ts). */
+  /** People other than the owner have written. The table `author` lists them (authors.ts). */
   hasAuthors: BOOL,
-  /** It began before messages had authors, so it may have anybody's words. */
+  /** The context was created before messages had authors, so it may contain anybody's words. */
   predatesAuthors: BOOL,
   /** Account merges, oldest first: messages that `from` wrote until `atMs` belong to `to`. */
   merges: list(record({ from: STRING, to: STRING, atMs: UINT })),
-  /** The application that the metadata has named last, while it names none. */
+  /** The last `app` that the metadata had. Set only while the metadata has no `app`. */
   keptApp: STRING,
 });
-/** `asker`: it has no owner, and only this person has asked in it. Needs ROOM_FORMAT. */
+/**
+ * `asker`: in a context without an owner, the only person who has asked questions, and who is
+ * therefore billed. Needs ROOM_FORMAT.
+ */
 export const OWNERSHIP = withOptional(BASE_OWNERSHIP, 'asker', STRING);
 export interface Ownership extends ValueOf<typeof OWNERSHIP> {}
 
@@ -66,7 +73,7 @@ export interface Labels {
   readonly ownership?: Ownership;
 }
 
-/** Contexts of earlier releases have only their metadata. */
+/** A context's ownership. Contexts of earlier releases store none: their `user_id` is the owner. */
 export function ownershipOf({ ownership, metadataText }: Labels): Ownership {
   return ownership ?? { ...UNOWNED, owner: namesIn(metadataText).user, predatesAuthors: true };
 }
@@ -75,12 +82,15 @@ export function isShared({ owner, hasAuthors }: Ownership): boolean {
   return owner === '' && hasAuthors;
 }
 
-/** The person who pays for its calls, in the API's bill and in SQL; '' for nobody. */
+/** The person billed for the context's calls, both in the API and in SQL; '' for nobody. */
 export function billedIn({ owner, basis, asker = '' }: Ownership): string {
   return owner === '' || basis === 'history' ? asker : owner;
 }
 
-/** The `user_id` of an earlier release may be a guess, and others have written since. */
+/**
+ * Whether other people have written in a context that has its owner from the `user_id` of an
+ * earlier release. That `user_id` may have been a guess, so the context may really be shared.
+ */
 export function isJoinedByOthers({
   owner,
   predatesAuthors,
@@ -90,7 +100,7 @@ export function isJoinedByOthers({
   return owner !== '' && basis === 'named' && predatesAuthors && hasAuthors;
 }
 
-/** Whether replicas before ROOM_FORMAT can decode it. */
+/** Whether replicas before ROOM_FORMAT can decode this ownership. */
 export function predatesRooms({ basis, asker }: Ownership): boolean {
   return basis !== 'created' && basis !== 'alone' && asker === undefined;
 }
@@ -101,13 +111,16 @@ export function namesIn(metadataText: Uint8Array): { user: string; app: string }
   return { user: nameOf(metadata[USER_FIELD]), app: nameOf(metadata[APP_FIELD]) };
 }
 
-/** Well formed, so that a cached record equals the stored one. */
+/**
+ * A scalar metadata value as a string; '' for any other value. Lone surrogates are replaced, as
+ * UTF-8 encoding would do, so that a cached record equals the stored one.
+ */
 function nameOf(value: unknown): string {
   const isScalar = ['string', 'number', 'boolean'].includes(typeof value);
   return isScalar ? String(value).toWellFormed() : '';
 }
 
-/** The fields that a context's metadata lacks, and that still hold for it. */
+/** The `user_id` and `app` that still apply to a context although its metadata lacks them. */
 export function retainedFields({ ownership, metadataText }: Labels): Record<string, string> {
   const { owner, basis, keptApp } = ownership ?? UNOWNED;
   const isKept = owner !== '' && basis !== 'history' && namesIn(metadataText).user !== owner;
@@ -118,7 +131,10 @@ export interface MetadataChange {
   /** Null for a new context. */
   readonly before: Uint8Array | null;
   readonly after: Uint8Array;
-  /** `gateway`: it adds the user of a call to metadata without one, which names no owner. */
+  /**
+   * Who changes the metadata. The gateway only fills in a missing `user_id` with the user of a
+   * call, which does not make that user a `named` owner.
+   */
   readonly by: 'program' | 'gateway' | 'fork';
   readonly stampMs: number;
 }
@@ -137,7 +153,7 @@ export function afterMetadata(ownership: Ownership, change: MetadataChange): Own
 
 type Merges = Ownership['merges'];
 
-/** What was merged into `from` goes on to `to`. */
+/** Adds an account merge. Earlier merges into `merge.from` are redirected to `merge.to`. */
 function withMerge(merges: Merges, merge: Merges[number]): Merges {
   const moved = merges.map((each) => (each.to === merge.from ? { ...each, to: merge.to } : each));
   const kept = moved.filter(
@@ -146,7 +162,7 @@ function withMerge(merges: Merges, merge: Merges[number]): Merges {
   return [...kept, merge].slice(-MERGES_MAX);
 }
 
-/** Whether the context can still get an owner. A claim by `history` is weak, and can be replaced. */
+/** Whether the context can still get an owner. An owner by `history` is a replaceable guess. */
 export function mayGetOwner({ owner, basis, hasAuthors }: Ownership): boolean {
   return (owner === '' || basis === 'history') && !hasAuthors;
 }
@@ -156,12 +172,12 @@ export function ownedBy(ownership: Ownership, owner: string, basis: Ownership['b
   return { ...others, owner, basis };
 }
 
-/** The person whose message it is now; '' if its request named none. */
+/** The person to whom a message belongs after account merges; '' if it has no author. */
 export function personOf(row: MessageRow, ownership: Ownership): string {
   return mergedName(row.skeleton?.author ?? row.author, row, ownership);
 }
 
-/** The askers that a row carries, under their present names. */
+/** The askers stored in a copied or late answer (`row.carried`), after account merges. */
 export function carriedBy(row: MessageRow, ownership: Ownership): readonly string[] {
   return (row.carried?.askers ?? []).map((name) => mergedName(name, row, ownership));
 }

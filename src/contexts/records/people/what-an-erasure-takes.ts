@@ -1,4 +1,7 @@
-/** A person's share in a context: the one rule for listings, erasures and exports. */
+/**
+ * Decides how much of a context belongs to a person. Listings, erasures and exports all use this
+ * rule.
+ */
 import type { Rows } from '../tables.ts';
 import { readAuthor } from './authors.ts';
 import { namesIn, ownershipOf, type Labels } from './ownership.ts';
