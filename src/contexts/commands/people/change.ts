@@ -1,4 +1,4 @@
-/** An applied command of a client, and what it shows of the people behind it. */
+/** An applied client command, with helpers that tell who sent it and whose messages it stored. */
 import { asks, type Kind } from '../../../messages/turns.ts';
 import type { Command } from '../../records/commands.ts';
 import { encodeConfig } from '../../records/context-record.ts';
@@ -12,14 +12,17 @@ import { carriedBy, personOf, type Ownership } from '../../records/people/owners
 import type { Rows, Table, Write } from '../../records/tables.ts';
 
 const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replacement']);
-/** Messages after the system prompt that are searched for a question. Beyond them, one is assumed. */
+/**
+ * How many messages after the system prompt `hadQuestion` searches. A context with more messages is
+ * assumed to have a question.
+ */
 const GREETINGS_MAX = 16;
 
 export interface Applied {
   readonly command: Command;
   readonly outcome: Outcome;
   readonly stampMs: number;
-  /** Of the encoded command. */
+  /** The format in which the command was encoded (records/format-rules.ts). */
   readonly format: number;
 }
 
@@ -35,7 +38,10 @@ export interface Change extends Applied {
   readonly config: ContextConfig;
 }
 
-/** Overlay of pending writes. `withWrites` ignores the context, so index terms would collide. */
+/**
+ * The stored rows with `writes` applied on top. `withWrites` cannot be used here: it matches rows
+ * by table and key only, and the rows of different index terms differ only in their `context`.
+ */
 export function after(stored: Rows, writes: readonly Write[]): Pick<Rows, 'get'> {
   return {
     get(table, context, key) {
@@ -47,7 +53,10 @@ export function after(stored: Rows, writes: readonly Write[]): Pick<Rows, 'get'>
   };
 }
 
-/** The revision of the settings stays: no client has changed them. */
+/**
+ * Stores a new ownership in the settings and updates the index. `configRevision` is not raised,
+ * because no client has changed the settings.
+ */
 export function ownershipChange(
   rows: Pick<Rows, 'get'>,
   { context, config: before }: Pick<Target, 'context' | 'config'>,
@@ -58,7 +67,7 @@ export function ownershipChange(
   return { config, writes: [write, ...indexWrites(rows, context, before, config)] };
 }
 
-/** '' if the request named nobody. */
+/** The person on whose behalf the command was sent; '' if the request named nobody. */
 export function senderOf({ command }: Applied): string {
   return command.origin?.person ?? '';
 }
@@ -76,7 +85,7 @@ export function addedRows({ outcome, headerBefore }: Change): MessageRow[] {
   });
 }
 
-/** The kind of a message for this command. */
+/** The kind of a message under the command's format. Older formats treat a remark as a question. */
 export function kindIn({ format }: Applied, row: MessageRow): Kind {
   const kind = kindOfRow(row);
   return kind === 'remark' && !hasRule(format, 'remarks') ? 'question' : kind;
@@ -113,7 +122,10 @@ export function writersOf(change: Change, ownership: Ownership): string[] {
   return [...writers];
 }
 
-/** The draft that the command opens. A call aside stores no text. */
+/**
+ * The id of the draft that the command opens, or null. A call aside (../calls.ts) does not count,
+ * because it stores no text.
+ */
 export function draftOf(command: Command): string | null {
   if (command.type === 'draft_open') return command.draft;
   return command.type === 'call_begin' && command.turn !== null ? command.call : null;

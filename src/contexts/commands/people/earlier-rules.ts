@@ -1,6 +1,7 @@
 /**
- * Rules that later formats have replaced (records/format-rules.ts). Commands of earlier formats must
- * still get the same rows, so nothing here may change. Skip this file to learn today's behaviour.
+ * Rules that later command formats have replaced (records/format-rules.ts). Commands of earlier
+ * formats must still produce the same rows, so nothing here may change. Current behaviour is
+ * defined elsewhere.
  */
 import { equalBytes, textOf } from '../../../base/codec.ts';
 import { parseOr } from '../../../base/json.ts';
@@ -12,7 +13,7 @@ import { personOf, UNOWNED } from '../../records/people/ownership.ts';
 import { Removals } from '../../records/past-messages.ts';
 import { hadQuestion, senderOf, type Change } from './change.ts';
 
-/** The newest messages, which are searched for the question of a draft. */
+/** How many of the newest messages are searched for the question that a draft answers. */
 const STEPS_MAX = 64;
 
 /** Before `roomOwners`, the first speaker owns a context until another person writes. */
@@ -27,7 +28,10 @@ export function firstSpeakerAfter(
   return isShared && owner !== '' ? { ...ownership, owner: '' } : ownership;
 }
 
-/** The gateway adds the user of a call to metadata without one. */
+/**
+ * The gateway writes a call's user into metadata that has no `user_id`. That user becomes the owner
+ * as the first speaker, if the context can still get an owner.
+ */
 function withCaller({ command, outcome, configBefore }: Change, ownership: Ownership): Ownership {
   if (command.type !== 'call_begin' || outcome.config === null) return ownership;
   const { user } = namesIn(outcome.config.metadataText);
@@ -45,7 +49,8 @@ function withFirst(change: Change, ownership: Ownership, writer: string | undefi
   const first = before === undefined ? sender || asker : asker;
   if (first && (first === ownership.owner || !hadQuestion(change)))
     return ownedBy(ownership, first, 'first');
-  // The chat of another visitor may have had the same history so far.
+  // An ownership by `history` is a guess, since another user's chat may have had the same messages
+  // so far. It is dropped when the context continues without that owner.
   const goesOn = isVisible(before) && (writer !== undefined || header.lastSeq > before.lastSeq);
   return goesOn && ownership.owner !== '' ? { ...ownership, owner: '' } : ownership;
 }
@@ -59,7 +64,10 @@ function opensWithoutName({ outcome }: Change): boolean {
   return false;
 }
 
-/** Before `draftsOfAllAskers`, a nameless draft is that of the last asker alone. '' for none. */
+/**
+ * Before `draftsOfAllAskers`, a draft without an author belongs only to the author of the last
+ * question. Returns that person, or ''.
+ */
 export function lastAskerOf({ stored, command, header, config }: Change): string {
   const { context, type } = command;
   const { ownership = UNOWNED } = config;

@@ -1,8 +1,9 @@
 /**
- * The erasure of a person in one context. `purge_owned` purges it if it is hers. Otherwise the
- * proposer reads which messages are hers (window/authored.ts), `erase_author` erases them in steps,
- * and the last step removes her id. Until then the index has her, so a later call continues. If her
- * words may be elsewhere in it, the context is listed among her leftovers.
+ * Erases a person from one context. `purge_owned` purges the context if the person owns it.
+ * Otherwise the proposer looks up the person's messages (window/authored.ts), `erase_author` erases
+ * them in steps, and the last step removes the person's id. Until then the index still lists the
+ * person, so a repeated request resumes an interrupted erasure. If the person's words may remain
+ * elsewhere in the context, it is recorded as having leftovers (records/people/leftovers.ts).
  */
 import { firstWhere } from '../../../base/binary-search.ts';
 import { encodeUtf8, textOf } from '../../../base/codec.ts';
@@ -36,7 +37,10 @@ import type { Transaction } from '../transaction.ts';
 import { ownershipChange } from './change.ts';
 import { namelessDraftsOf } from './unfinished-answers.ts';
 
-/** Messages of one command: each is a change of the window, and may read its history. */
+/**
+ * Maximum number of messages in one `erase_author` command. It is small because each removal
+ * changes the window, and may read the window's history.
+ */
 export const ERASED_AT_ONCE = 16;
 
 type Step = CommandOf<'erase_author'>;
@@ -50,7 +54,8 @@ export function purgeOwned(
   const found = shareOf(rows, { context, config }, person);
   const isSpared =
     updatedBefore !== null && !isIdleBefore(rows, context, { header, timeMs: updatedBefore });
-  // An unfinished fork or restore cannot be edited, and its source still has the others' messages.
+  // An unfinished fork or restore cannot be edited, so it is purged whole even if only a part is
+  // the person's. The other people's messages still exist in its source.
   const isWhole = found === 'whole' || (found === 'part' && !isVisible(header));
   const share = isSpared ? 'none' : isWhole ? 'whole' : found;
   const reply = { ok: true, type: 'purge_owned', share } as const;
@@ -69,7 +74,9 @@ function isReadable(header: ContextHeader): boolean {
   return isVisible(header) && header.lost === undefined;
 }
 
-/** Makes the first speaker one of the authors. */
+/**
+ * Turns a context that its first speaker owned into a shared one, with that person as an author.
+ */
 function asShared(
   rows: Rows,
   { context, header, config }: Pick<Target, 'context' | 'header' | 'config'>,
@@ -83,18 +90,19 @@ function asShared(
   return { header, config: changed.config, writes: [...changed.writes, ...noted] };
 }
 
-/** One step of the erasure of her part. */
+/** Applies one step of erasing a person's messages from a context that the person does not own. */
 export function eraseAuthor(tx: Transaction, command: Step, format: number): Outcome {
   const { context, header: before } = tx;
   const { person, readVersion, isLast } = command;
   if (command.seqs.length > ERASED_AT_ONCE) return refuse('invalid_command');
   const config = tx.rows.config(context) ?? null;
-  // The ownership may have changed since the proposer read her messages.
+  // The ownership may have changed since the proposer looked up the person's messages.
   if (!isVisible(before) || shareOf(tx.rows, { context, config }, person) !== 'part')
     return answer(progress(false));
   if (before.status === 'tombstoned') tx.run({ type: 'undelete', context });
 
-  // Her newest answers and drafts are found by her questions, so they are sought before those go.
+  // New answers and open drafts are attributed to the person through the person's questions, so
+  // look them up before this step erases those questions.
   const takesUnread = hasRule(format, 'erasureOfUnread');
   const step = takesUnread ? withUnreadMessages(tx.target(), command) : command;
   if (hasRule(format, 'draftsOfAllAskers')) endDrafts(tx, namelessDraftsOf(tx.target(), person));
@@ -109,15 +117,17 @@ export function eraseAuthor(tx: Transaction, command: Step, format: number): Out
   noteLeftovers(tx, step, isDone);
   if (isDone) forgetPerson(tx, person);
   if (before.status === 'tombstoned') tx.run({ type: 'tombstone', context });
-  // An erasure by age must find the context again, and this one must not postpone its expiry.
+  // Keep `updatedAt`. An erasure that filters by age must still match the context when it is
+  // resumed, and erasing a person must not postpone the context's expiry.
   if (tx.writeCount > 0)
     tx.addWithHeader({ header: { ...tx.target().header, updatedAt: before.updatedAt } });
   return tx.outcome(progress(isDone));
 }
 
 /**
- * The step with the answers to her that were stored after the proposer's read. If they are too
- * many for a step, or her turn goes on beyond one page, the context is listed among her leftovers.
+ * Adds to the step the answers to the person that were stored after the proposer's read. Sets
+ * `hasLeftovers` if some may remain: their askers are uncertain, they are too many for one step, or
+ * the person's turn continues beyond the one page that is read here.
  */
 function withUnreadMessages({ rows, context, header, config }: Target, step: Step): Step {
   const { lastSeq } = header;
@@ -131,7 +141,10 @@ function withUnreadMessages({ rows, context, header, config }: Target, step: Ste
   return { ...step, seqs: all, ...(hasLeftovers && { hasLeftovers }) };
 }
 
-/** A question that a moderator has erased still has her id (skeletons.ts), so it is erased again. */
+/**
+ * Whether the message is already erased together with its author. A question that a moderator has
+ * erased still has its author's id (skeletons.ts), so it must be erased again.
+ */
 function isErasedAlready({ rows, stored, context }: Transaction, seq: number, format: number) {
   if (!hasRule(format, 'skeletons')) return holds(erasedSeqs(rows, context), seq);
   const earlierCount = erasuresOf(stored, context).length;
@@ -146,7 +159,11 @@ function endDrafts(tx: Transaction, drafts: readonly string[]): void {
     tx.run({ type: 'draft_end', context: tx.context, draft, reason: 'deleted' });
 }
 
-/** With each step, because a later read no longer sees what followed her questions. */
+/**
+ * Records that the person's words may remain in the context. This happens in every step, not only
+ * the last: once the person's questions are erased, a resumed erasure can no longer tell which of
+ * the remaining messages followed them.
+ */
 function noteLeftovers(tx: Transaction, step: Step, isDone: boolean): void {
   const { context, person, hasLeftovers } = step;
   if (hasLeftovers === undefined) return;
@@ -154,7 +171,10 @@ function noteLeftovers(tx: Transaction, step: Step, isDone: boolean): void {
   if (hasLeftovers || hasTraces) tx.add({ writes: leftoversWrites(tx.rows, context, person) });
 }
 
-/** A refusal also drops the earlier steps, so rows must be restored for the stored header. */
+/**
+ * Puts the stored header's `erasedVersion` in a `rows_needed` refusal. The refusal discards the
+ * transaction's earlier steps, and `restore_messages` ignores rows fetched for any other value.
+ */
 function asOf({ erasedVersion }: ContextHeader, refusal: Extract<Reply, { ok: false }>): Reply {
   return refusal.code === 'rows_needed' ? { ...refusal, erasedVersion } : refusal;
 }
@@ -163,7 +183,11 @@ function progress(isDone: boolean): Reply {
   return { ok: true, type: 'erase_author', isDone };
 }
 
-/** Removes her drafts, compactions and id, and lists one more erasure, which clears the files of them. */
+/**
+ * The last step: removes the person's drafts and id, and the compactions that may quote the person.
+ * It also queues an erasure of an empty range of messages, so that the erasure job removes this
+ * data from the database files.
+ */
 function forgetPerson(tx: Transaction, person: string): void {
   const { context } = tx;
   const author = readAuthor(tx.rows, context, person);
@@ -199,7 +223,10 @@ function removeAsker(tx: Transaction, person: string): void {
   tx.add(ownershipChange(tx.rows, target, ownedBy(ownership, '', ownership.basis)));
 }
 
-/** An erasure waits until the archive has its version, and so the settings without her id. */
+/**
+ * Raises the version without adding a message. An erasure is complete only once the archive has its
+ * version, so the new version makes it wait for the settings without the person's id.
+ */
 function takeVersion(tx: Transaction): void {
   const { context, header: before, stampMs } = tx.target();
   if ((before.skipTo ?? 0) > before.version) {

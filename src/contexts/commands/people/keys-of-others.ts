@@ -1,4 +1,7 @@
-/** Two people may send the same words under the same Idempotency-Key. The second append is no retry. */
+/**
+ * Two people may send the same text with the same Idempotency-Key. The second person's append is
+ * then a conflict, and not a retry of the first.
+ */
 import { mayRetry } from '../../../messages/turns.ts';
 import type { CommandOf } from '../../records/commands.ts';
 import { hasRule } from '../../records/format-rules.ts';
@@ -12,14 +15,18 @@ interface FirstAnswer {
   readonly seqs: readonly number[];
 }
 
-/** The key stores no name, because it outlives her erasure. Its first message tells whose it is. */
+/**
+ * Whether another person first used this Idempotency-Key. The key's record outlives a person's
+ * erasure, so it stores no person id. The author of the first message appended under it is used.
+ */
 export function isAnothersKey(
   { rows, context, config, commandFormat = 0 }: Target,
   { messages, rewindTo }: CommandOf<'append'>,
   { firstSeq, seqs }: FirstAnswer,
 ): boolean {
   if (!hasRule(commandFormat, 'keysOfOnePerson')) return false;
-  // A rewind or an upsert may have kept the authors of other people's messages.
+  // After a rewind or an upsert, the first message may have kept another person as its author, so
+  // it does not show who used the key.
   if (rewindTo !== -1 || seqs.length > 0) return false;
   const sender = messages[0]?.author ?? '';
   const first = decodeMessageRow(rows.get('message', context, firstSeq));

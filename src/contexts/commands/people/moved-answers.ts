@@ -1,24 +1,30 @@
 /**
- * A nameless answer that is stored away from its questions would become an answer to whichever
- * question precedes it there. So its row carries its askers. That happens to
+ * An answer without an author (a "nameless" answer) belongs to its askers, the authors of the
+ * questions before it in the log (src/messages/turns.ts). If it is stored at another position, it
+ * would be attributed to whoever asked there. So in these cases its row stores, or "carries", the
+ * ids of its askers:
  *
  *   a copy that a rewind or a model call stores (original-authors.ts)
  *   a copy in a fork, which leaves out removed questions (../fork-source.ts)
  *   a draft that is finished in a later turn (unfinished-answers.ts)
  *
- * The erasure of any of these askers takes the row, and so their ids.
+ * Erasing any one of these askers erases the row, including all the ids in it.
  */
 import { responds, Turns, type Askers, type Turn } from '../../../messages/turns.ts';
 import { decodeMessageRow, encodeMessageRow, messageOf, rowLinks } from '../../records/message.ts';
 import type { MessageRow } from '../../records/message.ts';
 import { StoredLog, type LogSource } from '../../records/turns/stored-log.ts';
 
-/** The ids in one row. Further askers count as unknown, so their erasure names the room. */
+/**
+ * Maximum number of asker ids in one row. Further askers count as unknown, so erasing one of them
+ * keeps the answer and reports the room as possibly having leftovers.
+ */
 const CARRIED_MAX = 64;
 
 /**
- * Stores only the certain askers. Erasing a doubtful asker keeps the row, so the row must not hold
- * her id. It sets `hasUnknown` instead, and every erasure then reports the room.
+ * The askers to store in a row: only the certain ones. Erasing a doubtful asker keeps the row, so
+ * the row must not hold that person's id. `hasUnknown` is set instead, and every person's erasure
+ * in the room then reports possible leftovers.
  */
 export function carried({ askers, doubtful, hasUnknown }: Omit<Turn, 'isOpen'>): Askers {
   const named = askers.filter((person) => person !== '');
@@ -29,7 +35,7 @@ export function carried({ askers, doubtful, hasUnknown }: Omit<Turn, 'isOpen'>):
   };
 }
 
-/** The messages of one context, as the originals of copies. */
+/** Looks up the askers of a context's messages, for copies that are made of those messages. */
 export class Originals {
   readonly #log: StoredLog;
   readonly #turns: Turns;

@@ -1,4 +1,7 @@
-/** Notes the people who had a share in a context before a command, and have none after it. */
+/**
+ * Records the people who had a share in a context before a command and have none after it, so that
+ * their change feeds can report the loss (records/people/departures.ts).
+ */
 import { decodeConfig, isVisible } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import type { Outcome } from '../../records/outcome.ts';
@@ -15,7 +18,8 @@ export function withDepartures(stored: Rows, applied: Applied): Outcome {
   const { context } = command;
   if (!outcome.writes.some(mayEndShare)) return outcome;
   const header = stored.header(context);
-  // The authors of a purged context go with its other rows.
+  // The author rows of a purged context are deleted later, by its purge steps. Those record
+  // departures only if the purge has set `notesDepartures`.
   const isNoted = isVisible(header)
     ? hasRule(format, 'departures')
     : header?.notesDepartures === true;

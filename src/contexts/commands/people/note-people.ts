@@ -1,6 +1,7 @@
 /**
- * Notes who has written. It follows each command of a client, and updates the owner (owner.ts) and
- * the index of the others (records/people/authors.ts). An append of the owner adds no row.
+ * Tracks who has written in a context. Runs after each client command, and updates the owner
+ * (owner.ts) and the index of the other authors (records/people/authors.ts). An append by the owner
+ * adds no author row.
  */
 import { equalBytes } from '../../../base/codec.ts';
 import { rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
@@ -26,10 +27,13 @@ import { ownershipChange, senderOf, writersOf, type Applied, type Change } from 
 import { firstSpeakerAfter, lastAskerOf } from './earlier-rules.ts';
 import { ownerAfter } from './owner.ts';
 
-/** Above all versions. */
+/** The `firstVersion` of a person who has written no message: higher than any real version. */
 const NEVER = Number.MAX_SAFE_INTEGER;
 
-/** A former owner may have written anything so far. A visitor, such as a voter, has no message. */
+/**
+ * Why a person gets an author row. A `formerOwner` may have written anything in the context so far.
+ * A `visitor` has sent a command, such as a vote, but has written no message.
+ */
 type AuthorKind = 'writer' | 'formerOwner' | 'visitor';
 
 export function withPeople(stored: Rows, applied: Applied): Outcome {
@@ -38,7 +42,7 @@ export function withPeople(stored: Rows, applied: Applied): Outcome {
   if (!outcome.reply.ok || outcome.writes.length === 0) return outcome;
   if (origin === undefined && type !== 'restore' && outcome.config?.ownership === undefined)
     return outcome;
-  // These change the ownership by themselves.
+  // These two commands update the ownership themselves (erase-person.ts).
   if (hasRule(format, 'roomOwners') && (type === 'purge_owned' || type === 'erase_author'))
     return outcome;
   const headerBefore = stored.header(context);
@@ -47,7 +51,7 @@ export function withPeople(stored: Rows, applied: Applied): Outcome {
   const config = outcome.config ?? configBefore ?? hiddenConfig(stored, applied);
   if (header === undefined || config === null) return outcome;
   const change = { ...applied, stored, headerBefore, configBefore, header, config };
-  // A backup has the ownership already, but not the index.
+  // A backup contains the ownership, so a restore only has to rebuild the index of authors.
   if (type === 'restore') return withIndexed(change);
   return concernsNobody(change) ? outcome : recordOwnerAndAuthors(change);
 }
@@ -67,7 +71,10 @@ function hiddenConfig(stored: Rows, { command, outcome }: Applied): ContextConfi
   return decodeConfig(after(stored, outcome.writes).get('config', command.context, ''));
 }
 
-/** An author whose own row the step restores keeps that row. */
+/**
+ * Indexes the authors in a restore step. An author row that the step itself restores is kept as it
+ * is. The rows of other authors are derived from the restored messages.
+ */
 function withIndexed(change: Change): Outcome {
   const { stored, command, outcome, config } = change;
   const { ownership = UNOWNED } = config;
@@ -103,14 +110,18 @@ function recordOwnerAndAuthors(change: Change): Outcome {
   const writes = noteAuthors(change, earlier, authors);
   if (merged !== undefined && !authors.has(merged))
     writes.push(...authorRemoval(stored, command.context, merged));
-  // The feed reports only outcomes with a header, and the draft of a new author has none.
+  // The change feed reports only outcomes with a header. Opening a draft changes no header, so add
+  // the header if the command has indexed a new author.
   const isJoined = writes.some(({ table }) => table === 'metadata');
   const indexed = withAdded(isJoined ? { ...outcome, header: change.header } : outcome, writes);
   const isStored = ownership === earlier && config.ownership !== undefined;
   return isStored ? indexed : storeOwnership({ ...change, outcome: indexed }, ownership);
 }
 
-/** The person whose draft the command opens, or ''. For nameless ones see unfinished-answers.ts. */
+/**
+ * The person whose draft the command opens, or ''. For drafts without an author, see
+ * unfinished-answers.ts.
+ */
 function drafterOf(change: Change): string {
   if (draftOf(change.command) === null) return '';
   const sender = senderOf(change);
@@ -121,7 +132,7 @@ function drafterOf(change: Change): string {
 
 function earlierOwnership({ command, configBefore, config }: Change): Ownership {
   if (configBefore !== undefined) return ownershipOf(configBefore);
-  // The plan of a fork has that of its source.
+  // A new fork starts with the ownership of its source, which the fork's settings carry.
   return command.type === 'copy' ? ownershipOf(config) : UNOWNED;
 }
 
@@ -142,17 +153,18 @@ interface Decision {
   readonly earlier: Ownership;
   readonly decided: Ownership;
   readonly writers: readonly string[];
-  /** The person whose messages the command gives to another account. */
+  /** The former `user_id`, if the command merges that account into another one. */
   readonly merged: string | undefined;
 }
 
-/** The people whose rows the command writes. */
+/** The people whose author rows the command creates or updates. */
 function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> {
   const { earlier, decided, writers, merged } = decision;
   const former = formerOwnerOf(change, decision);
   const sender = senderOf(change);
   const hasRoomRules = hasRule(change.format, 'roomOwners');
-  // The Raft log has the sender's id. Only an erasure in this context cleans it, so she is listed.
+  // A sender is listed even without a message. The Raft entry contains the sender's id, and only an
+  // erasure in this context removes it, so the sender's erasure must find the context.
   const isVisit = hasRoomRules
     ? change.command.type !== 'repeat_history' && sender !== merged
     : change.command.type === 'copy';
@@ -162,26 +174,32 @@ function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> 
     const kind = writers.includes(person) ? 'writer' : 'visitor';
     authors.set(person, person === former ? 'formerOwner' : kind);
   }
-  // The owner of a fork may edit its copies, and lose the fork later.
+  // The owner of a fork may edit copied messages of other people, and later lose the ownership. An
+  // author row records those edits for the owner too.
   const mayEditOthers = hasRoomRules && sender !== '' && !authors.has(sender) && earlier.hasAuthors;
   if (mayEditOthers && editedBySender(change, decided).length > 0) authors.set(sender, 'visitor');
   return authors;
 }
 
-/** The person whose nameless words the context may have, and who does not own it after the command. */
+/**
+ * The person who does not own the context after the command, but may have written its messages that
+ * have no author; usually the previous owner. '' if there is none.
+ */
 function formerOwnerOf(change: Change, { earlier, decided, merged }: Decision): string {
   const { command, format, header, headerBefore } = change;
   const { owner, basis, asker = '' } = earlier;
   if (hasRule(format, 'roomOwners') && owner === '') {
-    // The context has no owner, because somebody else has voted in it. Its nameless messages may still
-    // be those of the person who now repeats its history, or of the only asker in a fork's source.
+    // A context may have lost its owner only because somebody else voted in it. Its messages
+    // without an author may still be by the sender who now repeats its history or, in a new fork,
+    // by the only asker of the source.
     if (command.type === 'repeat_history') return senderOf(change);
     return command.type === 'copy' && headerBefore === undefined ? asker : '';
   }
   if (owner === decided.owner || owner === merged) return '';
   if (basis !== 'history') return owner;
-  // She owned it only because her request had the same history. If it now gets another owner or a
-  // further message, it was somebody else's chat, and has no words of hers.
+  // The ownership was a guess: the owner's request had the same history as this anonymous context.
+  // A new owner or a further message disproves the guess. The chat was then somebody else's, and
+  // the guessed owner has written nothing in it.
   const isRefuted = decided.owner !== '' || header.lastSeq !== headerBefore?.lastSeq;
   return hasRule(format, 'roomOwners') && !isRefuted ? owner : '';
 }
@@ -189,7 +207,7 @@ function formerOwnerOf(change: Change, { earlier, decided, merged }: Decision): 
 interface Noted {
   readonly person: string;
   readonly kind: AuthorKind;
-  /** Of this command. */
+  /** The traces that this command adds to the person's row. */
   readonly traces?: Traces;
 }
 
@@ -204,8 +222,10 @@ function noteAuthors(
     if (!hasRule(change.format, 'authorTraces')) return noteAuthor(change, { person, kind });
     const isSender = person === senderOf(change);
     const isCreator = isSender && change.headerBefore === undefined;
-    // The erasure of an opener names the context if it has a title, or a nameless message that answers no named person:
-    // a backend may have made them of her words (records/people/leftovers.ts, window/authored.ts).
+    // A backend may derive a title or a system prompt from the words of the person who opened the
+    // context. So erasing an opener reports possible leftovers if the context has a title, or a
+    // message without an author that answers no named person (records/people/leftovers.ts,
+    // window/authored.ts).
     const traces = {
       isOpener: kind === 'formerOwner' || isCreator || person === firstAsker,
       hasSetMetadata: isSender && change.command.type === 'put' && changesMetadata(change),
@@ -215,7 +235,7 @@ function noteAuthors(
   });
 }
 
-/** The person who asks first in the context by this command, or ''. */
+/** The person who asks the context's first question in this command, or ''. */
 function firstAskerOf(change: Change, earlier: Ownership): string {
   const question = addedQuestions(change).find(({ author }) => author !== '');
   if (question === undefined) return '';
@@ -260,6 +280,6 @@ function storeOwnership(change: Change, ownership: Ownership): Outcome {
   const target = { context: command.context, config };
   const changed = ownershipChange(after(stored, others), target, ownership);
   const writes = [...others, ...changed.writes];
-  // Caches take settings only together with a header.
+  // Return the header too: the caches accept new settings only together with a header.
   return { ...outcome, writes, header, config: isVisible(header) ? changed.config : null };
 }

@@ -1,6 +1,7 @@
 /**
- * A program that sends a whole history stores the words of others again, after a rewind or as
- * copies. They stay their author's, or the erasure of that person would miss them.
+ * Preserves the authors of copied messages. A client that sends a whole history may store other
+ * people's messages again, after a rewind or as copies in a gateway turn. Each copy keeps the
+ * author of its original. Otherwise the erasure of that author would miss the copy.
  */
 import { seqsOf } from '../../../base/seq-ranges.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
@@ -16,12 +17,17 @@ import type { Rows } from '../../records/tables.ts';
 import { bytesKey } from './earlier-rules.ts';
 import { Originals } from './moved-answers.ts';
 
-/** Messages before a missing one. A few attempts restore all that a search for askers reads. */
+/**
+ * How many earlier messages are requested from the archive together with a missing one. With this
+ * batch size, a few attempts fetch everything that a search for askers can read.
+ */
 const RESTORED_AT_ONCE = 1024;
-/** Bytes of large texts that one command reads. Further ones are compared by their digests. */
+/**
+ * Limit on the bytes of large texts that one command reads. Further texts are compared by digest.
+ */
 const LARGE_BYTES_MAX = 16 * 1024 * 1024;
 
-/** A turn of the gateway says which of its messages are copies. */
+/** Gives the copies in a gateway turn their original authors. `turn.copies` lists the copies. */
 export function withAuthorsOfCopies(target: Target, turn: TurnChanges, hot: Rows): TurnChanges {
   const { append, copies } = turn;
   if (append === null || copies.length === 0) return turn;
@@ -30,7 +36,10 @@ export function withAuthorsOfCopies(target: Target, turn: TurnChanges, hot: Rows
   return { ...turn, append: { ...append, messages } };
 }
 
-/** A rewind may append messages that it takes back. `hot` notes the rows that only the archive has. */
+/**
+ * Gives a rewind's new messages their original authors, where they repeat messages that the rewind
+ * removes. `hot` records the rows that were needed but are only in the archive.
+ */
 export function withAuthorsOfRewound(
   target: Target,
   command: CommandOf<'append'>,
@@ -71,8 +80,9 @@ function asCopies(
 }
 
 /**
- * The search for an answer's askers stops at a message that only the archive has. So that one is
- * asked for together with those before it, and the command's next attempt has the whole turn.
+ * Wraps `rows` so that a message which is only in the archive is requested through `hot` together
+ * with the messages before it. The search for an answer's askers stops at the first missing
+ * message, so each retry of the command would otherwise fetch only one more message of the turn.
  */
 function withTurnsRestored(rows: Rows, hot: Rows): Pick<Rows, 'get'> {
   const asked = new Set<number>();
@@ -124,7 +134,11 @@ function mayChangeAuthors({ owner, hasAuthors }: Ownership, messages: readonly N
   return owner !== '' && messages.some(({ author = '' }) => author !== owner);
 }
 
-/** A row has a large text by the digest of its spelling, so the text itself must be compared. */
+/**
+ * Returns the function that computes a message's comparison key. A row refers to a large text by
+ * the digest of its bytes, which differs between JSON encodings of the same text. So the text
+ * itself is loaded and compared.
+ */
 function jsonKeys({ rows, context }: Target): (message: NewMessage) => string {
   const texts = new LargeTexts(rows, context);
   return ({ roleText, partsText }) => {

@@ -1,4 +1,7 @@
-/** Who owns a context after a write, and whom its bill names. The cases are in records/people/ownership.ts. */
+/**
+ * Decides who owns a context after a write, and who is billed for it. records/people/ownership.ts
+ * has a table of the cases.
+ */
 import { responds } from '../../../messages/turns.ts';
 import { isVisible } from '../../records/context-record.ts';
 import { billedIn, mayGetOwner, ownedBy, personOf } from '../../records/people/ownership.ts';
@@ -6,7 +9,10 @@ import type { Ownership } from '../../records/people/ownership.ts';
 import { addedQuestions, addedRows, draftOf, hadQuestion, kindIn } from './change.ts';
 import { senderOf, type Change } from './change.ts';
 
-/** `before`: with the `user_id` that the command sets. Returns that object if nothing changes. */
+/**
+ * The ownership after the command. `before` already reflects any `user_id` that the command sets.
+ * Returns `before` itself if nothing changes.
+ */
 export function ownerAfter(change: Change, before: Ownership): Ownership {
   if (before.basis === 'named' && before.owner !== '') return before;
   if (change.command.type === 'repeat_history')
@@ -20,12 +26,12 @@ function withClaim(change: Change, before: Ownership): Ownership {
   const isNew = change.headerBefore === undefined;
   const sender = senderOf(change);
   if (isNew && sender !== '') return ownedBy(before, sender, 'created');
-  // A fork that names nobody.
+  // A fork requested without a person keeps the source's owner, but on the weaker basis `alone`.
   if (isNew && before.basis === 'created') return ownedBy(before, before.owner, 'alone');
   if (!mayGetOwner(before)) return before;
   const [first] = peopleOf(change, before);
   if (first === undefined || !addsWords(change)) return before;
-  // She goes on in the anonymous context that was her history.
+  // The owner by `history` now writes in the context, which confirms the guessed ownership.
   if (first === before.owner) return ownedBy(before, first, 'created');
   return hadMessages(change) ? before : ownedBy(before, first, 'alone');
 }
@@ -36,13 +42,18 @@ function keepsOwner(change: Change, ownership: Ownership): boolean {
   if (basis === 'created' && command.type === 'copy') return true;
   if (peopleOf(change, ownership).some((person) => person !== owner)) return false;
   if (basis === 'created') return true;
-  // The chat of another visitor may have had the same history so far.
+  // An ownership by `history` is a guess, since another user's chat may have had the same messages
+  // so far. It ends when a message is added without that owner's name.
   if (basis === 'history')
     return !isVisible(headerBefore) || header.lastSeq === headerBefore.lastSeq;
   return !addsNamelessWords(change);
 }
 
-/** The people who write by this command. An edit or a rewind may store others' messages again. */
+/**
+ * The people who write in this command: the sender and, for an import or a fork, the authors of the
+ * added messages. Otherwise stored authors are ignored, because an edit or a rewind may store other
+ * people's messages again.
+ */
 function peopleOf(change: Change, ownership: Ownership): string[] {
   const { command } = change;
   if (command.type === 'append' && command.messages.length === 0) return [];
@@ -52,17 +63,23 @@ function peopleOf(change: Change, ownership: Ownership): string[] {
   return people.filter((person) => person !== '');
 }
 
-/** A vote, an edit or a title makes no owner. */
+/**
+ * Whether the command adds a message or opens a draft. Only that can make a person the owner: a
+ * vote, an edit or a new title cannot.
+ */
 function addsWords(change: Change): boolean {
   return addedRows(change).length > 0 || draftOf(change.command) !== null;
 }
 
-/** Beyond the system prompt. */
+/** Whether the context had any message besides its system prompt before the command. */
 function hadMessages({ headerBefore }: Change): boolean {
   return headerBefore !== undefined && headerBefore.lastSeq > headerBefore.leadingSeq;
 }
 
-/** A nameless question or post is somebody else's. So is a greeting, which answers nobody. */
+/**
+ * Whether the command adds a message without an author that cannot be attributed to the owner: a
+ * question, a post, or a greeting (a first message, which answers nobody).
+ */
 function addsNamelessWords(change: Change): boolean {
   const rows = addedRows(change).filter((row) => kindIn(change, row) !== 'prompt');
   if (rows[0]?.author === '' && !hadMessages(change)) return true;
@@ -77,7 +94,10 @@ function withoutOwner(change: Change, before: Ownership): Ownership {
   return { ...ownedBy(before, '', before.basis), ...(asker !== '' && { asker }) };
 }
 
-/** '' stands for a question that names nobody. */
+/**
+ * The people who ask a question or call a model in this command. '' stands for a question without
+ * an author.
+ */
 function askersOf(change: Change, ownership: Ownership): string[] {
   const askers = addedQuestions(change).map((row) => personOf(row, ownership));
   const isCall = change.command.type === 'call_begin' || change.command.type === 'model_call';

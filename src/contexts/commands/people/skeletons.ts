@@ -1,15 +1,16 @@
 /**
- * Decides what an erased message keeps, its skeleton. An answer stays its askers' after a moderator
- * has erased their questions, so a later erasure must still see the turns (src/messages/turns.ts):
+ * Decides what remains of an erased message: its "skeleton". An answer still belongs to its askers
+ * after a moderator has erased their questions. To find that answer, a later erasure of an asker
+ * needs the kind of each erased message and the author of each question (src/messages/turns.ts):
  *
  *   erased by                         each message keeps   a question also keeps
- *   its removal, or a rewind          its kind             its author, until she is erased
+ *   its removal, or a rewind          its kind             its author, until that person is erased
  *   the erasure of its person         its kind             nothing
  *   a `clear`, or an earlier release  nothing              nothing
  *   a repair of the archive           nothing              nothing
  *
- * The command only notes that in its list of erasures. The leader and the archiver then replace the
- * rows (src/jobs/message-erasure.ts, archiver/erasures.ts).
+ * The command only records this choice in the list of pending erasures. The leader and the archiver
+ * replace the rows later (src/jobs/message-erasure.ts, archiver/erasures.ts).
  */
 import type { Command } from '../../records/commands.ts';
 import { decodeErasures, encodeErasures, erasuresOf } from '../../records/erasures.ts';
@@ -48,7 +49,10 @@ function isListing({ table }: Write): boolean {
   return table === 'purging';
 }
 
-/** For an erased message that returns from the archive, which may lag behind or have gone back. */
+/**
+ * The skeleton for an erased message that is fetched back from the archive. The archive's row may
+ * still be unerased, because the archive lags or was rolled back.
+ */
 export function skeletonToRestore(
   { rows, context, config, format }: Target,
   seq: number,

@@ -1,12 +1,13 @@
 /**
- * Answers that are still being written. An erasure of a person ends
+ * Attributes open drafts to people. A draft is "nameless" if the request that opened it named no
+ * person. The erasure of a person ends
  *
- *   a draft that she has opened            erase-person.ts
- *   a nameless draft that may answer her   here
- *   a nameless draft to her question       ../withdrawn-questions.ts, as any removal of it does
- *   every running model call               ../effects-on-calls.ts
+ *   a draft that the person has opened            erase-person.ts
+ *   a nameless draft that may answer the person   here
+ *   a nameless draft whose question is erased     ../withdrawn-questions.ts, as for any removal
+ *   every running model call                      ../effects-on-calls.ts
  *
- * Another person's draft is his own, and goes on.
+ * A draft that another person has opened belongs to that person, and stays open.
  */
 import { Turns, type Turn } from '../../../messages/turns.ts';
 import type { CommandOf } from '../../records/commands.ts';
@@ -19,7 +20,7 @@ import { carried } from './moved-answers.ts';
 
 type Append = CommandOf<'draft_finish'>['append'];
 
-/** The open drafts without an author that answer her, or may do so. */
+/** The open drafts without an author that answer, or may answer, a question of `person`. */
 export function namelessDraftsOf(target: Target, person: string): string[] {
   const { rows, context } = target;
   const turns = turnsIn(target);
