@@ -1,4 +1,7 @@
-/** Puts notes in place of the files and large texts of a salvaged message that no image has any more. */
+/**
+ * Replaces references to lost attachments (files and large texts) in a salvaged message with a
+ * placeholder text. An attachment is lost if no image (cold copy) in the archive has it any more.
+ */
 import { encodeUtf8 } from '../../../base/codec.ts';
 import type { Remains } from '../../records/archive/losses.ts';
 import { findReferences } from '../../records/attachments.ts';
@@ -12,7 +15,7 @@ const NO_METADATA = encodeUtf8('{}');
 const QUOTE = 0x22;
 const BYTES_PER_TOKEN = 3;
 
-/** The same message if it has none. */
+/** Returns `message` itself if it refers to no lost attachment. `files`: those that survive. */
 export function withoutLostFiles(message: NewMessage, files: Remains['files']): NewMessage {
   const { partsText, metadataText } = message;
   const inParts = stringNotes(partsText, files);
@@ -20,7 +23,8 @@ export function withoutLostFiles(message: NewMessage, files: Remains['files']): 
   if (inParts.length + inMetadata.length === 0) return message;
   const notesOfParts = message.parts.map(({ start, end, role }): Splice[] => {
     const own = inParts.filter((note) => note.start >= start && note.end <= end);
-    // A call or a result keeps its place, since the other half of its pair needs it.
+    // An ordinary part is replaced whole by a text part. In a tool call or result only the string
+    // is replaced, because calls and results must stay paired.
     return own.length > 0 && role === PartRole.none ? [{ start, end, json: NOTE_PART }] : own;
   });
   const noted = splicedParts(message, notesOfParts.flat());
@@ -44,7 +48,10 @@ export function withoutLostFiles(message: NewMessage, files: Remains['files']): 
   };
 }
 
-/** A note for each string with a reference to a lost one. Such a string has no escaped quote. */
+/**
+ * Returns a placeholder for each JSON string that refers to a lost attachment. Such a string
+ * contains no escaped quote, so the nearest quotes around the reference are its bounds.
+ */
 function stringNotes(json: Uint8Array, files: Remains['files']): Splice[] {
   const notes: Splice[] = [];
   for (const { start, end, sha } of findReferences(json)) {

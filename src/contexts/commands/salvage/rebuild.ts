@@ -1,10 +1,12 @@
 /**
- * Rebuilds a cold context whose image is lost, from its remains (salvage-plan.ts). It appends
- * the messages to an empty context in memory, so `apply` itself makes all rows. Messages keep their seqs: one
- * that is removed or missing is appended too, without content if need be, and then taken back.
+ * Rebuilds a cold context whose image (its cold copy in the archive) is lost, from what the archive
+ * still has (records/archive/salvage-plan.ts). The messages are appended to an empty context in
+ * memory, so that `apply` itself produces all rows. To preserve the seqs, removed and missing
+ * messages are appended too, without content if necessary. Removed ones are then rewound.
  *
- * If that gives the same messages and window as before, the versions stay. Else the new history
- * begins after all former versions (skip-versions.ts), which clients can then no longer use.
+ * If the replay yields the same messages and window as before, the context keeps its versions.
+ * Otherwise the new history begins above all former versions (../skip-versions.ts), and clients can
+ * no longer use those.
  */
 import { equalBytes } from '../../../base/codec.ts';
 import { holds } from '../../../base/seq-ranges.ts';
@@ -70,7 +72,10 @@ const NO_MESSAGE: NewMessage = {
   tokensGiven: false,
 };
 
-/** Yields after each command. `stored` is read only before the first. Throws Error if `apply` refuses one. */
+/**
+ * Rebuilds the context, and yields between commands. `stored` is read only before the first yield.
+ * Throws Error if `apply` refuses a command.
+ */
 export function* rebuild(
   stored: Rows,
   context: string,
@@ -114,14 +119,17 @@ function entriesOf(
       ...withoutLostFiles(messageOf(found.row), files),
       givenMs: found.row.stampMs,
     };
-    // A current message may have its id by now.
+    // A removed message loses its client id, because a current message may have reused that id.
     const idText = isRemoved ? NO_CONTENT.idText : message.idText;
     entries.push({ message: { ...message, idText }, writtenMs, isRemoved, row: found.row });
   }
   return entries;
 }
 
-/** The entries of each append, as far as they tell. */
+/**
+ * Groups the entries into appends. The original appends are not recorded, so consecutive entries
+ * with the same write time and removal state are taken for one.
+ */
 function* batchesOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
   const batch: Entry[] = [];
   for (const entry of entries) {
@@ -133,7 +141,7 @@ function* batchesOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
   if (batch.length > 0) yield batch;
 }
 
-/** One context in memory. */
+/** Replays the messages into an in-memory context, and collects the resulting rows. */
 class Replay {
   readonly #source: Source;
   readonly #firstVersion: number;
@@ -142,11 +150,12 @@ class Replay {
   readonly #rows: Rows;
   #header: ContextHeader;
 
-  /** `firstVersion`: of the empty context. */
+  /** `firstVersion`: the version of the context before its first message. */
   constructor(source: Source, firstVersion: number) {
     this.#source = source;
     this.#firstVersion = firstVersion;
-    // The times of the header would become those of all messages.
+    // Reset `imported` and `updatedAt`. Apply never stamps a write earlier than these times, so
+    // every replayed message would get the time of the context's last write.
     const { imported: _imported, ...empty } = withoutLog(source.header);
     this.#header = { ...empty, status: 'active', updatedAt: 0 };
     this.#rows = {
@@ -175,7 +184,7 @@ class Replay {
     if (header.status === 'tombstoned') this.#apply(header.updatedAt, tombstone);
   }
 
-  /** Whether each message and the window are as they were. */
+  /** Whether the replay has reproduced the original version, window and message rows exactly. */
   isOriginal(entries: readonly Entry[]): boolean {
     const [before, after] = [this.#source.header.window, this.#header.window];
     if (!sameSelection(before, after) || before.tokens !== after.tokens) return false;
@@ -195,7 +204,8 @@ class Replay {
       ...(isRenumbered && { salvagedVersion: this.#firstVersion }),
       ...(!isRenumbered && skipTo !== undefined && { skipTo }),
     };
-    // Revisions that have stayed on the nodes tell the models of early calls.
+    // Return only the tables that were moved to the image. Settings revisions that stayed on the
+    // nodes must not be overwritten: early calls get their model from them.
     const rows = [...this.#written.values()].filter(({ table }) => hasLeft(original, table));
     return { header, rows: [...rows, ...calls] };
   }
@@ -253,7 +263,9 @@ class Replay {
   }
 }
 
-/** As in a fork, the message keeps the time of its edit, and has no former contents. */
+/**
+ * Marks the row as edited at `stampMs`. As in a fork, the contents before the edit are not kept.
+ */
 function asEdited(row: MessageRow, stampMs: number): Uint8Array {
   const edit = { version: row.version, stampMs, count: 0 };
   return encodeMessageRow(messageOf(row), { ...row, links: rowLinks(row), edit });

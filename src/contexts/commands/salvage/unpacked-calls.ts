@@ -1,4 +1,7 @@
-/** Rows of the table `cost` for a context that has lost its image, from its packed calls. */
+/**
+ * Rebuilds the `cost` rows of a cold context whose image is lost, from the packed form of its calls
+ * that the nodes keep (records/calls/packed-calls.ts).
+ */
 import { hasLeft } from '../../records/archive/cold.ts';
 import type { CallPlace } from '../../records/archive/losses.ts';
 import { CALL_ROW, NO_SUMS, SUMS_ROW } from '../../records/calls/model-calls.ts';
@@ -7,8 +10,9 @@ import type { Rows, StoredRow } from '../../records/tables.ts';
 import { addToSums } from '../../window/costs.ts';
 
 /**
- * None if the calls have stayed on the nodes. `places`: of the first calls, as the archive has
- * them. With other versions, the archive would count these calls twice.
+ * Returns no rows if the `cost` rows never left the nodes. `places`: the version and last seq under
+ * which the archive has each of the first calls. The rebuilt rows reuse them, because the version
+ * is part of a call's key in the archive: under another version the call would be counted twice.
  */
 export function unpackedCalls(
   rows: Rows,
