@@ -1,6 +1,7 @@
 /**
- * The commands by which a group's leader records its writes to the archive. None of them changes a
- * conversation: versions and times stay. Contexts that are gone, or in another life, are skipped.
+ * Commands by which a group's leader records its writes to the archive. They never change a
+ * conversation's version or times. A context is skipped if it is gone, or if its id now belongs to
+ * another incarnation (it was purged and restored).
  */
 import {
   archiveState,
@@ -29,7 +30,7 @@ export type ArchiveCommand = Extract<
   { type: 'archive_ack' | 'archive_trim' | 'archive_rewind' }
 >;
 
-/** Entries of the journal that one command drops. */
+/** Maximum number of old journal entries that one command drops. */
 const DROPPED_MAX = 32;
 
 export function isArchiveCommand(command: Command): command is ArchiveCommand {
@@ -69,10 +70,12 @@ function dropEntries(rows: Rows, before: number): { state: JournalState; writes:
   const state = { ...archiveState(rows) };
   const writes: Write[] = [];
   while (state.firstKey < state.endKey && state.oldestAt < before && writes.length < DROPPED_MAX) {
-    // Without its entry, no rollback can be undone.
+    // If the entry cannot be read, assume the newest position: the journal can then repair no
+    // rollback of Postgres to before that position.
     const { position = state.acked, erasures = [] } = journalEntry(rows, state.firstKey) ?? {};
     state.journaled = laterOf(state.journaled, position);
-    // The nodes keep no header of a forgotten id, so only this entry could repeat its erasure.
+    // An `id` erasure deletes the archive's row of a purged id, whose header the nodes delete too.
+    // Without this entry it cannot be repeated after a rollback, so `released` advances.
     if (erasures.some(({ kind }) => kind === 'id'))
       state.released = laterOf(state.released, position);
     writes.push(journalWrite(state.firstKey++, null));
@@ -89,14 +92,17 @@ function trim(rows: Rows, stampMs: number, command: CommandOf<'archive_trim'>): 
     const before = changes.headerOf(ack);
     if (before === undefined) continue;
     const bounds = { marked: markedUpto(before, ack), tailKeep, stampMs };
-    // An image has exactly the rows of its context.
+    // Do not trim a cold or cooling context: its rows must match its image (C1 in cold.ts).
     const header = before.cold === undefined ? changes.trim(ack.context, before, bounds) : before;
     changes.set(ack.context, header, tailKeep);
   }
   return outcomeOf(changes, changes.headers.size > 0 ? [releaseWrite(rows, position)] : []);
 }
 
-/** The entry keeps its erasures, which Postgres may lose again. */
+/**
+ * Resets the watermarks that a journal entry advanced, because Postgres has lost that flush. The
+ * entry keeps its erasures, which must be repeated if Postgres rolls back again.
+ */
 function rewind(rows: Rows, key: number): Outcome {
   const entry = journalEntry(rows, key);
   if (entry === null) return refuse('invalid_command');

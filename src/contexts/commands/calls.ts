@@ -1,14 +1,18 @@
 /**
- * A call of a model is two commands. `call_begin` stores the question and opens the call, and
- * `call_end` stores the answer together with the call's record. In between, the call is a draft
- * with the call's id. So it keeps other turns waiting, can be followed and stopped, and expires.
+ * A model call consists of two commands. `call_begin` stores the question and opens the call, and
+ * `call_end` stores the answer together with the call's record (its status, usage and times). In
+ * between, the call is stored as a draft with the call's id. Like any draft, it blocks other turns,
+ * can be streamed and stopped by clients, and expires.
  *
- *   the call is ended by             its record says             a later call_end
+ *   the call is ended by             its recorded status         a later call_end
  *   call_end                         as that command says        changes nothing
  *   its expiry, or its retry         lost                        adds only usage and times
- *   an erasure, or a draft's route   stopped                     adds only usage and times
+ *   an erasure, or the drafts API    stopped                     adds only usage and times
  *   a change of its question         stopped                     adds only usage and times
  *   a purge, also with keep_id       unmeasured, in the ledger   changes nothing
+ *
+ * A "call aside" has `turn: null`. It is a side request, such as for a title or a summary, which
+ * stores no message and does not wait for other drafts.
  */
 import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
@@ -48,7 +52,7 @@ type End = CommandOf<'call_end'>;
 type Key = NonNullable<End['idempotency']>;
 type Refusal = Extract<Reply, { readonly ok: false }>;
 
-/** Calls aside that one context may have open. */
+/** Maximum number of open calls aside (calls that store no message) per context. */
 const ASIDE_MAX = 256;
 const ENDED: Reply = { ok: true, type: 'call_end', wasLost: false };
 
@@ -76,14 +80,18 @@ export function beginCall(tx: Transaction, command: Begin, format: number): Outc
   return tx.outcome(begunReply(target));
 }
 
-/** `takeTurn` has left no other draft open. */
+/**
+ * Stores the call's draft as the only open draft: `takeTurn` has ensured that there is no other.
+ */
 function openTurn(
   tx: Transaction,
   { call, draft, format }: Omit<Taking, 'turn'> & { readonly draft: Draft },
 ): void {
   const { context } = tx;
   const { open, ended } = listDrafts(tx.rows, context);
-  // A question of very many messages comes in several commands. The first one chooses the draft's place.
+  // A question with very many messages is split over several `call_begin` commands. The first
+  // decides whether the draft is stored inside the list of drafts or in its own row, and the later
+  // ones update it there.
   const isInList = hasRule(format, 'turnDraftInList') && !open.includes(call);
   const writes = isInList
     ? [turnDraftWrite(tx, call, draft)]
@@ -104,7 +112,11 @@ function keepTasks(tx: Transaction, format: number): void {
   tx.addWithHeader({ header: { ...header, ...since } });
 }
 
-/** A node repeats the command if it has lost the reply. A further one of its call has a newer version. */
+/**
+ * Whether this `call_begin` has already been applied: a node resends it if the reply was lost. The
+ * next part of a split question has the same call id, but is not a repetition. Its `ifVersion` is
+ * the version that the previous part has recorded in the draft.
+ */
 function isRepetition({ rows, context, header }: Transaction, { call, turn }: Begin): boolean {
   if (!isVisible(header) || header.version === turn?.ifVersion) return false;
   const draft = readDraft(rows, context, call);
@@ -149,7 +161,8 @@ function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | nu
   const { context } = tx;
   const before = tx.target();
   const drafts = listDrafts(before.rows, context);
-  // A question of very many messages comes in several commands, between which its call may expire.
+  // A question with very many messages is split over several `call_begin` commands, and the call's
+  // draft may expire between two of them.
   if (drafts.ended.includes(call))
     return { ok: false, code: 'draft_ended', reason: 'expired', seq: 0 };
   const open = drafts.open.filter((id) => id !== call);
@@ -197,13 +210,18 @@ function turnRefusal(
   return null;
 }
 
-/** A turn that was planned from a stale read names the revision of the settings that it has read. */
+/**
+ * Refuses a turn whose plan is outdated. The gateway may plan a turn from a stale read. The turn
+ * then carries the settings revision that was read, which must still be the current one.
+ */
 function staleRefusal(header: ContextHeader, turn: TurnChanges, format: number): Refusal | null {
   const expected = turn.put?.ifConfigRevision ?? -1;
   if (expected === -1 || !hasRule(format, 'checkedPlans')) return null;
   const { configRevision: found, version } = header;
   if (expected !== found) return { ok: false, code: 'revision_conflict', expected, found };
-  // The plan has read the checksum key. The erasure of a removed message deletes it, and makes no version.
+  // The turn brings no checksum key, so it was planned when the context had one. Erasing an already
+  // removed message deletes the key without raising the version, so the version check does not
+  // catch this case.
   if (turn.checksumKey === undefined && header.checksumKey === undefined)
     return { ok: false, code: 'conflict', expected: version, found: version };
   return null;
@@ -215,7 +233,7 @@ function stepsOf(
   format: number,
 ): StepCommand[] {
   const steps: StepCommand[] = [];
-  // An empty `put` only names the revision, which `staleRefusal` has checked.
+  // A `put` without settings only carries the expected revision. `staleRefusal` has checked that.
   const skipsPut = hasRule(format, 'checkedPlans') && Object.keys(put?.settings ?? {}).length === 0;
   if (put !== null && !skipsPut) steps.push({ type: 'put', context, ...put });
   for (const edit of edits) steps.push({ type: 'edit', context, ...edit });
@@ -223,7 +241,7 @@ function stepsOf(
   return steps;
 }
 
-/** Ends the first attempt of a retry. */
+/** Ends the still open call that a retry replaces, and records it as lost. */
 function giveWay(tx: Transaction, id: string): void {
   const { context } = tx;
   const report = readDraft(tx.rows, context, id)?.call;
@@ -231,7 +249,11 @@ function giveWay(tx: Transaction, id: string): void {
   if (report !== undefined) recordUnfinished(tx, report, { status: 'lost' });
 }
 
-/** A key outlasts the messages of its call, so that a late retry does not store erased text again. */
+/**
+ * Checks the turn's Idempotency-Key against earlier calls; null if the turn may proceed. The key is
+ * remembered even after the call's messages are erased, so that a late retry cannot store the
+ * erased text again.
+ */
 function keyRefusal(target: Target, key: Key | null): Refusal | null {
   const first = key === null ? null : findAnswer(target, key.key);
   if (key === null || first === null) return null;
@@ -244,7 +266,7 @@ function keyRefusal(target: Target, key: Key | null): Refusal | null {
   return null;
 }
 
-/** `seq`: the last message of the call's answer; 0 before it has one. */
+/** Stores the Idempotency-Key. `seq`: the last message of the call's answer; 0 if unanswered. */
 function rememberKey(tx: Transaction, { key, digest }: Key, seq: number): void {
   const target = tx.target();
   const { header } = target;
@@ -275,13 +297,15 @@ export function endCall(tx: Transaction, command: End, format: number): Outcome 
   if (absence !== null) return answer(absence);
   const draft = readDraft(tx.rows, context, call);
   if (draft?.state !== 'open' || draft.call === undefined) return endLate(tx, command, draft);
-  // Chunks that the draft refuses, as a full one does, must not cost the answer.
+  // Refusals are ignored here: the answer must be stored even if the draft is full.
   for (const write of chunks) tx.run({ type: 'draft_add', context, draft: call, ...write });
-  // A draft without readers goes at once. Else a third command would have to delete it.
+  // A draft without chunks has nothing for clients to read, so it is deleted now. An ended draft
+  // would be kept for a while, and need a third command to delete it.
   const hasReaders = chunks.length > 0 || draft.rowCount > 0;
   if (!hasReaders) discardCall(tx, call);
   const target = { ...tx.target(), commandFormat: format };
-  // The report is nearly always of this window. After the answer, it would be rebuilt from rows.
+  // The usage report nearly always refers to the current window, so capture that window now. Once
+  // the answer is appended, it would have to be rebuilt from the stored rows.
   const view = hasRule(format, 'reportOfPresentWindow') ? windowNow(tx.rows, context) : null;
   const answered = command.answer && withAskersOfDraft(target, draft, command.answer);
   const reply = storeAnswer(tx, { ...command, answer: answered }, hasReaders);
@@ -313,7 +337,10 @@ function markAnswer(tx: Transaction, { marks }: End): void {
   tx.add({ writes: markWrites(tx.rows, { context, seq }, marks) });
 }
 
-/** Messages that others have appended meanwhile stay. */
+/**
+ * Removes the call's question, `fromSeq` to `toSeq`, from the log. If other messages were appended
+ * after it, the question is removed message by message and not by a rewind, so that those stay.
+ */
 function takeBackQuestion(
   tx: Transaction,
   { fromSeq, toSeq }: NonNullable<End['takeBack']>,
@@ -333,15 +360,16 @@ function takeBackQuestion(
 }
 
 /**
- * An end with text is refused whole, which keeps that text out of the log after an erasure
- * (src/replication/keep-out-of-log.ts). The node then sends the record alone.
+ * Handles a `call_end` for a call that is no longer open. If the command carries text (an answer or
+ * chunks), all of it is refused: after an erasure, the leader keeps refused commands out of the
+ * Raft log (src/replication/keep-out-of-log.ts). The node then resends it with only the report.
  */
 function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
   const { context } = tx;
   const { call, report } = command;
   const recorded = new CostRows(tx.rows, context).find(call);
   const first = recorded && resultOf(recorded.usage);
-  // Only `call_end` gives a call these statuses, so this one is a repetition.
+  // Only `call_end` records these two statuses, so this command is a duplicate.
   if (first?.status === 'completed' || first?.status === 'failed') return answer(ENDED);
   if (command.answer !== null || command.chunks.length > 0) return refuseEnded(draft);
   const measured = report && resultOf(report);
@@ -351,7 +379,10 @@ function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
   return tx.outcome({ ok: true, type: 'call_end', wasLost: first.status === 'lost' });
 }
 
-/** Deletes the draft of an open call. Only an erasure may do that to one with chunks. */
+/**
+ * Deletes the draft of an open call, but not its chunk rows. So a draft with chunks may be
+ * discarded only during an erasure, which deletes those rows.
+ */
 export function discardCall(tx: Transaction, call: string): void {
   const { context, rows } = tx;
   const { open, ended } = listDrafts(rows, context);
@@ -372,11 +403,14 @@ export function unlistCallAside(tx: Transaction, call: string): void {
 
 interface ForcedEnd {
   readonly status: CallResult['status'];
-  /** For a call that ends with its context's costs. See `appLedgerOf`. */
+  /**
+   * The application's ledger (`appLedgerOf`). Used if the context's cost rows are being deleted, so
+   * that the call is billed to the ledger instead.
+   */
   readonly appLedger?: string | undefined;
 }
 
-/** Records a call that did not end by itself. `report`: that of its `call_begin`. */
+/** Records a call that ends without a `call_end`. `report`: the usage from its `call_begin`. */
 export function recordUnfinished(
   tx: Transaction,
   report: Usage,

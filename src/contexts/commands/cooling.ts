@@ -1,6 +1,7 @@
 /**
- * The commands that take a context through the phases of records/cold.ts, and the gate that all
- * other commands pass. None of them changes a version, a time or anything else that readers see.
+ * Commands that move a context's rows to an image in the archive and back (the phases are in
+ * records/archive/cold.ts), and the check that other commands must pass on a cold context. Cooling
+ * and thawing change no version, time or anything else that readers see.
  */
 import { indexedMarkWrites, unmarkWrites } from '../records/answer-marks.ts';
 import { releaseWrite } from '../records/archive/archive-journal.ts';
@@ -27,7 +28,7 @@ export type CoolingCommand = Extract<
   { type: 'cool_begin' | 'cool' | 'cool_sweep' | 'thaw' }
 >;
 
-/** Commands that read no row of the image. */
+/** Commands that can run on a cold context, because they read none of the rows in its image. */
 const WITHOUT_IMAGE: ReadonlySet<Command['type']> = new Set([
   'purge',
   'purge_idle',
@@ -60,7 +61,10 @@ export function refusalOfCold(
   return answer({ ok: false, code: 'image_needed', image, digest, pagesBack });
 }
 
-/** A full disk accepts these commands, so they must not bring rows back without need. */
+/**
+ * Whether the command can run on a cold context's header alone. These commands are accepted even
+ * when the disk is full, so they must not cause an unnecessary thaw.
+ */
 function needsOnlyHeader(header: ColdHeader, type: Command['type']): boolean {
   // A cold context has no draft.
   if (type === 'draft_stop' || type === 'draft_end') return true;
@@ -70,7 +74,10 @@ function needsOnlyHeader(header: ColdHeader, type: Command['type']): boolean {
   return header.status !== 'active' || (header.skipTo ?? 0) <= header.version;
 }
 
-/** Ends the phase `copying` if the command has written a row of the context (C1). */
+/**
+ * Aborts cooling if the command wrote a row of the context while its image was being copied to the
+ * archive. The image would no longer match the rows (C1 in records/archive/cold.ts).
+ */
 export function endingCopy(
   outcome: Outcome,
   context: string,
@@ -100,7 +107,10 @@ export function applyCooling(rows: Rows, stampMs: number, command: CoolingComman
   }
 }
 
-/** Each attempt gets a new number, so that the image of an earlier leader is never taken for its own. */
+/**
+ * Starts cooling. Each attempt gets a new image number, so that an image written by an earlier
+ * leader is never mistaken for the image of this attempt.
+ */
 function begin(
   rows: Rows,
   header: ContextHeader,
@@ -141,7 +151,10 @@ function sweep(
   ]);
 }
 
-/** Several nodes may send the same pages. The reply tells each which one is next. */
+/**
+ * Writes one page of the image back to the nodes. Several nodes may thaw the same context at once,
+ * so any page but the next is ignored. The reply's `pagesBack` tells the sender which page is next.
+ */
 function thaw(
   rows: Rows,
   header: ColdHeader,

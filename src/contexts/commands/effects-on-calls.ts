@@ -1,11 +1,11 @@
 /**
- * Effects of other commands on model calls, applied in the same entry:
+ * Side effects of other commands on model calls, applied in the same Raft entry:
  *
- *   a call's draft expires or is ended   the call gets its record
+ *   a call's draft expires or is ended   the call is recorded as lost or stopped
  *   an erasure or a purge                ends the open calls, whose answers may repeat erased text
- *   an erasure or a purge                deletes the marks that may digest erased text (answer-marks.ts)
+ *   an erasure or a purge                deletes marks that may hash erased text (answer-marks.ts)
  *   an erasure of messages               also erases their copies (copies.ts)
- *   costs are deleted                    they move to the ledger (ledger.ts)
+ *   cost rows are deleted                their calls are added to the ledger (ledger.ts)
  */
 import { seqsOf, type SeqRanges } from '../../base/seq-ranges.ts';
 import { unmarkWrites } from '../records/answer-marks.ts';
@@ -32,7 +32,7 @@ interface Applied {
   readonly format: number;
 }
 
-/** Reads no row, because every append passes here. */
+/** Whether `withEffects` may have work to do. Runs on every append, so it reads no row. */
 export function mayHaveEffects({ type }: StepCommand, outcome: Outcome): boolean {
   if (outcome.writes.length === 0) return false;
   if (type === 'draft_end' || type === 'draft_finish') return true;
@@ -44,8 +44,9 @@ function isErasure({ events }: Outcome): boolean {
 }
 
 /**
- * Calls, copies and marks exist only once every replica knows them, and then a command that an
- * older format has encoded must reach them too.
+ * Adds the side effects to a command's outcome. Those on calls, copies and marks do not depend on
+ * the command's format: such rows exist only once every replica supports them, and from then on a
+ * command encoded in an older format must affect them too.
  */
 export function withEffects(tx: Transaction, { command, outcome, format }: Applied): Outcome {
   tx.add(outcome);
@@ -61,11 +62,13 @@ export function withEffects(tx: Transaction, { command, outcome, format }: Appli
   }
   if (isErasure(outcome)) {
     endOpenCalls(tx, format);
-    // A mark digests no message after its answer. Earlier formats delete all marks nevertheless.
+    // A mark hashes no message after its answer, so the marks of answers before the first erased
+    // message can stay. Commands of earlier formats delete all marks.
     const fromSeq = isOfMessages && hasRule(format, 'sparedMarks') ? firstErasedSeq(tx) : 0;
     tx.add({ writes: unmarkWrites(tx.rows, tx.context, fromSeq) });
   }
-  // Replicas of earlier releases must get the same writes in the same order, because they compare a hash of them.
+  // If nothing was added, return the original outcome: `tx.outcome` regroups the writes. Replicas
+  // compare a hash of their writes, so the order must be the same as on earlier releases.
   return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);
 }
 
@@ -99,7 +102,11 @@ function endOpenCalls(tx: Transaction, format: number): void {
   }
 }
 
-/** Returns the refusal of a copy's removal, if there is one. `withSummaries`: as a rewind erases them. */
+/**
+ * Removes and erases the copies of the messages that were just erased. Returns the refusal if a
+ * copy cannot be removed, else null. `withSummaries`: also erase the summaries made since each
+ * copy, as an erasing rewind does.
+ */
 function eraseCopies(tx: Transaction, { withSummaries }: { withSummaries: boolean }): Reply | null {
   const { context } = tx;
   const erased = erasuresOf(tx.rows, context).at(-1);
@@ -124,8 +131,9 @@ function rangesIn(seqs: SeqRanges): { fromSeq: number; endSeq: number }[] {
 }
 
 /**
- * The keys of the cost rows that a step of an erasure deletes. A purge or a clear takes its first
- * rows along at once, so that the sums of nearly all contexts never lack them.
+ * The keys of the cost rows to move to the ledger. For a step of an erasure, these are the rows
+ * that the step deletes. A purge or a clear moves the first PURGE_STEP_ROWS_MAX rows itself. For
+ * nearly every context that is all of them, so its calls are never missing from the bill.
  */
 function deletedCosts({ stored, context, header }: Transaction, { writes }: Outcome): RowKey[] {
   const { from = 0, end = 0 } = stored.header(context)?.costKeys ?? {};
@@ -145,7 +153,7 @@ function moveToLedger(tx: Transaction, keys: readonly RowKey[], format: number):
     const call = (
       isPacked ? costs.at(Number(key)) : CALL_ROW.decode(stored.get('cost', context, key))
     )?.call;
-    // The row of the sums is no call.
+    // One `cost` row holds the context's totals and not a call. Skip it.
     return call === undefined ? [] : { ...call, contextModel: costs.modelOf(call) };
   });
   const deletions = keys.map((key): Write => ({ table: 'cost', context, key, value: null }));

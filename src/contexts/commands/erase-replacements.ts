@@ -1,6 +1,7 @@
 /**
- * Extends an erasure to the replacements of clients. The store cannot tell whether a replacement
- * retells a message, so all go that were made after it, and the summary that may have taken one in.
+ * Extends an erasure to replacements: the messages that a client's compaction put in the window.
+ * The store cannot tell whether a replacement quotes an erased message. So it erases every
+ * replacement made after that message, and the summary, which may include a replacement's text.
  * Needs CALL_FORMAT.
  */
 import { hasRule } from '../records/format-rules.ts';
@@ -19,10 +20,15 @@ import { RowSource } from '../window/window-items.ts';
 import { withdrawReplacement } from './compact.ts';
 import type { Step } from './edit-messages.ts';
 
-/** Records of cuts that are searched for a compaction. Beyond them, one is assumed. */
+/** How many cut records are searched for a compaction. At the limit, a compaction is assumed. */
 const CUTS_MAX = 2048;
 
-/** The step after one that has listed an erasure. `target`: the context after that step. `from`: the first version whose replacements go; by default that of the erased messages. */
+/**
+ * Widens the newest pending erasure to the replacements that may quote its messages.
+ *
+ * `target`: the context after the step that added that erasure. `from`: replacements from this
+ * version on are erased; by default, from the version of the first erased message or its original.
+ */
 export function eraseReplacements(target: Target, from?: number): Step {
   const { rows, context, header } = target;
   const unchanged = { header, writes: [], events: [] };
@@ -43,7 +49,7 @@ export function eraseReplacements(target: Target, from?: number): Step {
   return {
     header: { ...after, erasedVersion: version },
     writes: [...withdrawn.writes, { table: 'purging', context, key: '', value }],
-    // The command announces the window at its end.
+    // Drop the window event: the calling command emits one when it has finished.
     events: withdrawn.events.filter(({ type }) => type !== 'context'),
   };
 }
@@ -51,7 +57,9 @@ export function eraseReplacements(target: Target, from?: number): Step {
 /** The first version whose compaction may have seen the message. */
 function firstVersionWith({ rows, context, header }: Target, seq: number): number {
   const added = Math.max(1, versionOfSeq(rows, context, seq));
-  // A fork or a restore numbers its replacement before the messages that stayed behind it.
+  // A fork or a restore gives its copied replacement a version below those of the messages that
+  // remained in the window, although the replacement may have been written after them. So a message
+  // that is not newer than that first cut counts as seen by it.
   const copied = (header.rules?.compactedSeq ?? -1) === -1 ? null : new Cuts(rows, context).at(1);
   if (copied === null) return added;
   const writtenMs = new RowSource(rows, context).message(seq)?.writtenMs ?? 0;
@@ -71,14 +79,19 @@ function hasReplacementSince({ rows, context, header }: Target, version: number)
 
 function withdraw(target: Target): Outcome {
   const { rows, context, header, config } = target;
-  // With this state, the messages that the replacement stood for are due for a summary.
+  // Give the header a summary state, so that the messages which the withdrawn replacement covered
+  // become due for a summary.
   const summary = header.summary ?? { isBehind: false, next: null };
   const tracked = takesSummaries(config) ? { ...header, summary } : header;
   const toSeq = lastCompaction(rows, context, header.lastSeq + 1).seq;
   return withdrawReplacement({ ...target, header: tracked }, { opening: openingOf(target), toSeq });
 }
 
-/** The log's system prompt, which takes the place of the replacement's. Apply cannot read the archive. */
+/**
+ * The seqs of the log's leading system messages, which return to the window if the withdrawn
+ * replacement began with a system prompt. Trimmed messages are left out, because apply cannot read
+ * the archive.
+ */
 function openingOf({ rows, context, header }: Target): number[] {
   const { window, leadingSeq } = header;
   const source = new RowSource(rows, context);

@@ -1,6 +1,6 @@
 /**
- * Decides what the feed of changes reports, and notes it: a header keeps the Raft index of its
- * context's last change. `updatedAt` cannot serve, since it is stamped before the commit.
+ * Decides which commands the change feed reports, and stores the Raft index of a context's last
+ * change in its header. `updatedAt` cannot order the feed, because it is stamped before the commit.
  */
 import type { Command } from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
@@ -12,13 +12,13 @@ import { isCoolingCommand } from './cooling.ts';
 interface AppliedEntry {
   readonly command: Command;
   readonly outcome: Outcome;
-  /** Of the encoded command. */
+  /** The command format in which the entry was encoded (records/format-rules.ts). */
   readonly format: number;
-  /** In the log of its group. */
+  /** The entry's index in the Raft log of its group. */
   readonly index: number;
 }
 
-/** Call it before the outcome is stored. */
+/** Whether the feed reports the command. `stored` must be the rows from before the command. */
 export function isChange(stored: Rows, command: Command, { header }: Outcome): boolean {
   if (header === null || isCoolingCommand(command)) return false;
   return isVisible(header) || isVisible(stored.header(command.context));
@@ -29,7 +29,7 @@ export function withChangeIndex(stored: Rows, entry: AppliedEntry): Outcome {
   const { context } = command;
   if (outcome.header === null) return outcome;
   const last = stored.header(context)?.changeIndex;
-  // Replicas of 0.2.0 cannot decode the field.
+  // Replicas of 0.2.0 cannot decode `changeIndex`, so commands of older formats never add it.
   if (last === undefined && !hasRule(format, 'changeIndex')) return outcome;
   const changeIndex = isChange(stored, command, outcome) ? index : last;
   if (changeIndex === undefined || changeIndex === outcome.header.changeIndex) return outcome;

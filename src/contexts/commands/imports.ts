@@ -1,9 +1,15 @@
-/** An append with `imported`: marks its messages, and gives the context the times of the original. */
+/**
+ * An append with `imported` marks its messages as imported, and gives the context the creation and
+ * update times of the original conversation.
+ */
 import type { OriginalTimes } from '../records/commands.ts';
 import { lastMessageAt } from '../records/context-record.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 
-/** Only a context without messages goes back in time, and none goes beyond the stamp. */
+/**
+ * Applies the original times. They may move the context's times back only if it had no messages
+ * before, and are capped at the command's timestamp.
+ */
 export function asImported(outcome: Outcome, target: Target, times: OriginalTimes): Outcome {
   const { header: before, stampMs } = target;
   const { header } = outcome;

@@ -1,4 +1,7 @@
-/** The commands that settle a loss: `mark_lost`, and the steps of a salvage (salvage/rebuild.ts). */
+/**
+ * Commands for a context whose data the archive has lost. `mark_lost` records the loss in the
+ * header, and `salvage` stores the rebuilt rows (salvage/rebuild.ts) in steps.
+ */
 import { incarnationOf, isVisible } from '../records/context-record.ts';
 import { decodeHeader, type ContextHeader } from '../records/context-record.ts';
 import { hasLeft, IMAGE_STEP_ROWS_MAX, isCold } from '../records/archive/cold.ts';
@@ -18,7 +21,10 @@ export function isLossCommand(command: Command): command is LossCommand {
   return command.type === 'mark_lost' || command.type === 'salvage';
 }
 
-/** A command for another life or image of the context changes nothing. */
+/**
+ * Ignores an outdated command: one for another incarnation of the id, or for another image (cold
+ * copy) than the header names.
+ */
 export function applyLoss(rows: Rows, stampMs: number, command: LossCommand): Outcome {
   const header = rows.header(command.context);
   if (!isVisible(header) || incarnationOf(header) !== (command.incarnation ?? 0)) return DONE;
@@ -28,8 +34,10 @@ export function applyLoss(rows: Rows, stampMs: number, command: LossCommand): Ou
 }
 
 /**
- * Until the last step the context stays cold, so no reader sees its rows. Each step gives it an
- * image that the archive never had. That ends any thaw, and any other attempt at a salvage.
+ * Applies one step of a salvage. The context stays cold until the last step, so readers never see
+ * partial rows. Each earlier step puts a new image number and digest in the header, which the
+ * archive never had. Commands of a concurrent thaw or salvage then no longer match, and are
+ * ignored.
  */
 function salvage(rows: Rows, stampMs: number, step: CommandOf<'salvage'>): Outcome {
   const { context, image, digest, pagesBack } = step;
@@ -49,7 +57,8 @@ function salvage(rows: Rows, stampMs: number, step: CommandOf<'salvage'>): Outco
   }
   const rebuilt = decodeHeader(step.header) ?? undefined;
   if (!isVisible(rebuilt) || rebuilt.cold !== undefined) return refuse('invalid_command');
-  // A delete needs no image, so it may have come after the header was rebuilt.
+  // A cold context can be tombstoned without its image. If that happened after the proposer rebuilt
+  // the header, the rebuilt header is outdated.
   if (rebuilt.status !== before.status) return DONE;
   const header = { ...rebuilt, warmedAt: Math.max(stampMs, image) };
   writes.push({ table: 'packedCalls', context, key: '', value: null });
@@ -59,8 +68,9 @@ function salvage(rows: Rows, stampMs: number, step: CommandOf<'salvage'>): Outco
 }
 
 /**
- * The header and rows with which a `clear` can do without a lost image: those of a hot context
- * whose messages are all trimmed and lost. Null for any other command or context.
+ * Lets a `clear` run on a cold context whose image is lost. Returns the header and writes that turn
+ * it into a hot context with all messages trimmed and lost, which `clear` can then erase. Null for
+ * any other command or context.
  */
 export function withoutImage(
   rows: Rows,
@@ -83,7 +93,7 @@ export function withoutImage(
     archivedRevision,
     window: { ...empty.window, firstSeq: lastSeq + 1 },
     warmedAt: Math.max(stampMs, before.cold.image),
-    // So that the `clear` is never taken for a repeated one.
+    // `clear` does nothing if `clearedVersion` is the current version. This one must run.
     clearedVersion: 0,
     ...(skipTo !== undefined && { skipTo }),
     ...(callMarks !== undefined && { callMarks }),
@@ -96,7 +106,10 @@ export function withoutImage(
   return { header: withLoss(hot, { isImage: false, seqs: [1, lastSeq + 1] }), writes };
 }
 
-/** Tells the proposer not to ask the archive for messages that are lost. */
+/**
+ * Sets `isLost` on a `rows_needed` refusal that asks for lost messages, so that the proposer does
+ * not try to fetch them from the archive.
+ */
 export function namingLoss(outcome: Outcome, header: ContextHeader): Outcome {
   const { reply } = outcome;
   if (reply.ok || reply.code !== 'rows_needed' || !hasLostAny(header, reply.ranges)) return outcome;

@@ -1,7 +1,8 @@
 /**
- * `restore` writes the rows of a context from a backup, in steps. Readers find the context after
- * the last one, which brings header and settings. A replica that lacks a row which a header
- * promises counts as damaged, so the last step is refused unless all those rows have come.
+ * `restore` writes the rows of a context from a backup, in steps. The context stays hidden from
+ * readers until the last step, which brings the header and the settings. A replica counts as
+ * damaged if it lacks a row that the header refers to, so the last step is refused unless all those
+ * rows have arrived.
  */
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { countOf, gaps, withRange } from '../../base/seq-ranges.ts';
@@ -39,14 +40,20 @@ import { decodeTracedAuthor } from '../records/people/authors.ts';
 import { predatesRooms } from '../records/people/ownership.ts';
 
 export const RESTORE_ROWS_MAX = 1000;
-/** Bounds of one table's ranges. Only the trimmed messages of a backup come out of order. */
+/**
+ * Limit on the range bounds (two per range) that track the received keys of one table. Few are
+ * needed, because only a backup's trimmed messages arrive out of order.
+ */
 const BOUNDS_MAX = 32_768;
-/** A ttl that has ended, or ends within this time, begins again: the restore would be lost. */
+/**
+ * If the context's TTL has run out, or would within this time, the restore restarts the TTL.
+ * Otherwise the context would expire right after it was restored.
+ */
 const GRACE_MS = 86_400_000;
 
 interface TableRule {
   readonly keys: 'number' | 'string';
-  /** Absent: readers of the table take a row that does not decode for an empty one. */
+  /** Validates a row. Absent for tables whose readers treat an undecodable row as empty. */
   readonly decode?: (value: Uint8Array) => object | null;
 }
 
@@ -75,7 +82,10 @@ export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
 
 type Step = CommandOf<'restore'>;
 
-/** Marks an id that was free: it is free again if the restore is given up (purgeDone). */
+/**
+ * Placeholder `forkedFrom` for a restore into an unused id. If the restore is abandoned,
+ * `purgeDone` then deletes the header as for an unfinished fork, and the id is free again.
+ */
 const NO_SOURCE = { id: '', seq: 0, version: 0 };
 
 export function restore(
@@ -99,7 +109,8 @@ export function restore(
   const version = hasRule(format, 'separateLives') ? (before?.version ?? 0) : 0;
   if (step.last !== null) return finish(rows, proposal, step, { restoring, writes, version });
   if (hasRule(format, 'separateLives') && !isContinued) {
-    // Indexed from the first row on, so that the erasure of its user or tenant finds it.
+    // Store and index the settings with the first step, so that an erasure of the context's user or
+    // tenant also finds an unfinished restore.
     const config = step.config === undefined ? DEFAULT_CONFIG : decodeConfig(step.config);
     if (config === null || !isKnownIn(format, config)) return refuse('invalid_command');
     writes.push({ table: 'config', context, key: '', value: encodeConfig(config) });
@@ -116,14 +127,17 @@ function knowsTables(format: number, { rows }: Step): boolean {
   return hasRule(format, 'authorTraces') || rows.every(({ table }) => table !== 'author');
 }
 
-/** The feed reports it as purged until it is complete. */
+/** The header of an unfinished restore. The change feed reports such a context as purged. */
 function copyingHeader(before: ContextHeader | undefined, stampMs: number): ContextHeader {
   const forkedFrom = before === undefined ? NO_SOURCE : before.forkedFrom;
   const departures = before?.notesDepartures === true && { notesDepartures: true };
   return { ...newHeader(stampMs), ...departures, status: 'copying', forkedFrom };
 }
 
-/** The answer to a step that continues no restore; null if it may begin one. */
+/**
+ * Checks a step that does not continue a running restore. Null if the step may begin a new restore;
+ * otherwise the outcome to return instead.
+ */
 function obstacleOf(
   rows: Rows,
   { stampMs, format }: Proposal,
@@ -142,7 +156,8 @@ function obstacleOf(
     return rows.get('purging', context, '') === undefined ? null : progress('purging');
   }
   if (before.restoring === undefined || !isFirst) return refuse('context_exists');
-  // Rows of another backup must not mix with these.
+  // An unfinished restore from another backup holds the id. Purge its rows first, so that the two
+  // backups do not mix.
   const purged = purge(rows, context, before, { stampMs, format: Math.max(format, FLOOR_FORMAT) });
   return { ...purged, reply: progress('purging').reply };
 }
@@ -151,7 +166,9 @@ function progress(status: 'copying' | 'purging' | 'restored'): Outcome {
   return answer({ ok: true, type: 'restore', status });
 }
 
-/** Notes the keys of the rows; null if one is invalid. */
+/**
+ * Validates a step's rows, and adds their keys to the received ranges. Null if a row is invalid.
+ */
 function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
   if (rows.length > RESTORE_ROWS_MAX) return null;
   const next = { ...before };
@@ -171,7 +188,7 @@ interface Received {
   readonly restoring: Restoring;
   /** Rows of this step. */
   readonly writes: readonly Write[];
-  /** The last one that the id has had. */
+  /** The highest version that the id had before this restore. */
   readonly version: number;
 }
 
@@ -187,7 +204,8 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   if (!isValid || !isWhole(rows, context, saved, received)) return refuse('invalid_command');
   const expires = config.ttlSeconds > 0;
   const isDueSoon = expiresAt(saved, config) < stampMs + GRACE_MS;
-  // The archive finds calls without marks only once after each start.
+  // Give a context with model calls `callMarks`, so that its calls are queued for the archive. The
+  // archiver scans for contexts without them only once after each start (archiver/backlog.ts).
   const callMarks = saved.callMarks ?? { reportedAt: stampMs, archivedKey: 0 };
   const marked = saved.costKeys === undefined ? saved : { ...saved, callMarks };
   const header: ContextHeader = {
@@ -212,14 +230,18 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   return { ...progress('restored'), events, writes, header, config };
 }
 
-/** Replicas of earlier releases refuse an ownership that they cannot decode. */
+/**
+ * Whether replicas at this command format can decode the settings' ownership. Older replicas refuse
+ * the step if they cannot, so newer ones must refuse it too.
+ */
 function isKnownIn(format: number, { ownership }: ContextConfig): boolean {
   if (ownership === undefined) return true;
   return hasRule(format, predatesRooms(ownership) ? 'ownership' : 'roomOwners');
 }
 
 function validHeader(header: ContextHeader, format: number): boolean {
-  // Replicas of earlier releases cannot decode such a header, and refuse it.
+  // Older replicas cannot decode a header with these fields and refuse the step, so newer replicas
+  // must refuse it too.
   if (
     (header.hasOwnId ?? header.copiedSeq ?? header.warmedAt ?? header.tasksSince) !== undefined &&
     !hasRule(format, 'restoredBranches')

@@ -5,7 +5,10 @@ import type { Rows, Table, Write } from '../records/tables.ts';
 
 export const RETENTION_DONE = answer({ ok: true, type: 'retention' });
 
-/** Turns an expiry into a purge that somebody waits for. Null if nothing of an expiry is left. */
+/**
+ * Moves an expired context from the deferred cleanup to the table `purging`, which is cleaned at
+ * once because a client waits for it. Null if no deferred cleanup of the context is pending.
+ */
 export function hasten(rows: Rows, context: string): Pick<Outcome, 'writes' | 'events'> | null {
   const writes = DEFERRED_TABLES.flatMap((from) => move(rows, context, { from, to: 'purging' }));
   return writes.length === 0 ? null : { writes, events: [{ type: 'hastened', context }] };
@@ -21,7 +24,10 @@ export function forget(rows: Rows, context: string, stampMs: number): Outcome {
   return { ...RETENTION_DONE, writes };
 }
 
-/** No write unless the table lists the context: replicas before FACTS_FORMAT lack the table. */
+/**
+ * Removes the context from `table`. Writes nothing if the context is not listed there, because
+ * replicas before FACTS_FORMAT do not have these tables.
+ */
 export function unlist(rows: Rows, table: 'uncleaned' | 'reserved', context: string): Write[] {
   return rows.get(table, context, '') === undefined ? [] : [deletion(table, context)];
 }

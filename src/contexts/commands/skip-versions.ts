@@ -1,13 +1,14 @@
 /**
- * No version of an id has two contents. A restored context has the version of its backup, and its
- * next change skips those that its earlier life went on to use, up to the header's `skipTo`. So
- * cursors, `if_version` and forks need no other name for a life.
+ * Ensures that a version number of a context id never stands for two different states. A restored
+ * context has the version of its backup, but the id may have reached higher versions before it was
+ * purged (its "earlier life"). The first change after the restore skips those, up to the header's
+ * `skipTo`. So cursors, `if_version` and forks can identify a state by its version alone.
  *
  *   earlier life   1 2 3 (backup) 4 5 6 (purge)
- *   restored       1 2 3                        8 9     skipTo is 7, which stands for version 3
+ *   restored       1 2 3                        8 9     skipTo is 7, an alias of version 3
  *
- * Clients take the version before a message for the one that it answers. That is why the last
- * skipped version is one that no earlier life had.
+ * One unused version (7) is skipped too. Clients take the version before an answer (8 - 1) for the
+ * state that the model saw, so that version must not belong to the earlier life either.
  */
 import type { ContextHeader } from '../records/context-record.ts';
 import type { Write } from '../records/tables.ts';
@@ -15,7 +16,7 @@ import { encodeCut } from '../records/window-history.ts';
 import { statusCut } from './tombstone.ts';
 import type { StepCommand } from './transaction.ts';
 
-/** The header of a restored context whose id has had all versions up to `usedVersion`. */
+/** Sets `skipTo` in a restored header, so that no version up to `usedVersion` is used again. */
 export function withUsedVersions(header: ContextHeader, usedVersion: number): ContextHeader {
   const skipTo = Math.max(header.skipTo ?? 0, usedVersion + 1);
   return usedVersion > header.version ? { ...header, skipTo } : header;
@@ -24,11 +25,11 @@ export function withUsedVersions(header: ContextHeader, usedVersion: number): Co
 interface Skipped {
   readonly header: ContextHeader;
   readonly write: Write;
-  /** Without `if_version`, which was checked against the version before. */
+  /** The command without its `if_version`, which was already checked before the skip. */
   readonly command: StepCommand;
 }
 
-/** The header at the version before the first new one. */
+/** Advances the header to version `skipTo`, and records the skipped versions in a no-op cut. */
 export function skipUsed(
   before: ContextHeader,
   context: string,
@@ -43,7 +44,7 @@ export function skipUsed(
   };
 }
 
-/** The state in which to apply a command that makes the first new version. */
+/** Prepares the first command that raises the version after a restore: skips the used versions. */
 export function skipVersions(
   before: ContextHeader,
   command: StepCommand,

@@ -1,7 +1,7 @@
 /**
- * `summarise`: stores the text of one piece of a summary (records/summary.ts). A text that is ahead
- * of the window waits for the next cut, so that both change the prompt at once. A late one enters
- * the window with its last piece, as a compaction.
+ * `summarise` stores the text of one piece of a summary (records/summary.ts). A summary that is
+ * ready before the window is cut waits for that cut, so that the prompt changes once and not twice.
+ * A late summary enters the window as a compaction, as soon as its last piece is stored.
  */
 import { needsCompaction } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
@@ -45,7 +45,10 @@ export function summarise(target: Target, command: CommandOf<'summarise'>): Outc
   return isDue ? compactBySummary(target, waiting) : waiting;
 }
 
-/** It leaves `updatedAt`: a summary neither moves a chat in listings nor extends its life. */
+/**
+ * Puts the finished summary into the window, as a compaction. `updatedAt` stays unchanged, so that
+ * a summary neither reorders listings nor postpones the context's expiry.
+ */
 function compactBySummary(target: Target, waiting: Outcome & { header: ContextHeader }): Outcome {
   const { context, config, stampMs } = target;
   const { header } = waiting;
@@ -73,7 +76,10 @@ function compactBySummary(target: Target, waiting: Outcome & { header: ContextHe
   return { ...waiting, events, writes, header: next };
 }
 
-/** Drops what the newest summary covers, and runs the policy only if it is still due. Adds to `writes`. */
+/**
+ * Drops the messages that the newest summary covers from the window, and then cuts by the policy
+ * only if a cut is still due. Appends its writes to `writes`.
+ */
 export function cutBySummary(
   target: Target,
   input: Omit<CutInput, 'source'>,
@@ -87,7 +93,7 @@ export function cutBySummary(
   return cut.kind === 'recount' && cut.hasDropped === true ? { ...cut, kind: 'last_n' } : cut;
 }
 
-/** The window with the text that waits, if there is one. Adds to `writes`. */
+/** Returns the window with the pending summary in it, if there is one. Appends to `writes`. */
 export function showNext(
   { rows, context, header, stampMs }: Pick<Target, 'rows' | 'context' | 'header' | 'stampMs'>,
   { window, version }: { readonly window: WindowState; readonly version: number },
@@ -107,7 +113,7 @@ export function showNext(
   return { ...withSummary(window, summary), stableSinceVersion: version };
 }
 
-/** Null deletes the text that waits. */
+/** The write that stores the pending summary, or deletes it if `message` is null. */
 export function nextWrite(context: string, message: NewMessage | null): Write {
   return { table: 'summary', context, key: '', value: message && NEXT_SUMMARY_ROW.encode(message) };
 }
@@ -117,7 +123,10 @@ export function withoutNext(header: ContextHeader): ContextHeader {
   return summary === undefined ? header : { ...header, summary: { ...summary, next: null } };
 }
 
-/** The outcome of any command, with `isBehind` up to date. `rows`: before the command. */
+/**
+ * Recomputes `header.summary.isBehind` in the outcome of any command. `rows`: the state before the
+ * command.
+ */
 export function withSummaryState(
   { rows, context }: Pick<Target, 'rows' | 'context'>,
   outcome: Outcome,

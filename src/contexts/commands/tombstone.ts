@@ -1,4 +1,6 @@
-/** `tombstone` closes a context for writes, and `undelete` opens it again. Each takes one version. */
+/**
+ * `tombstone` closes a context for writes, and `undelete` reopens it. Each raises the version by 1.
+ */
 import type { ContextHeader } from '../records/context-record.ts';
 import { listAside } from '../records/draft-rows.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -18,7 +20,11 @@ export function tombstone({ context, header, stampMs }: Target): Outcome {
   };
 }
 
-/** Null if the command may go on. A call aside stores no message, so it may still be renewed. */
+/**
+ * Refuses a write to a tombstoned context; null if the command may proceed. The exception is
+ * `draft_add` for a call aside (calls.ts): that call stores no message, so it may still renew its
+ * draft.
+ */
 export function refusalOfTombstoned(target: Target, command: StepCommand): Outcome | null {
   const { rows, context, header } = target;
   if (header.status === 'active') return null;
@@ -27,8 +33,8 @@ export function refusalOfTombstoned(target: Target, command: StepCommand): Outco
 }
 
 /**
- * The history of the window takes every version without a cut for a message. So the versions of
- * the tombstone and of this command each get a cut that changes nothing.
+ * Reopens a tombstoned context. The window history assumes that every version without a cut record
+ * added a message. So the versions of the tombstone and of this command each get a no-op cut.
  */
 export function undelete({ context, header: before, config, stampMs }: Target): Outcome {
   const outcome = answer({ ok: true, type: 'undelete' });
@@ -45,11 +51,11 @@ export function undelete({ context, header: before, config, stampMs }: Target): 
     cutCount: cutCount + writes.length,
     updatedAt: stampMs,
   };
-  // A compaction that was due could not be made meanwhile, so it is announced again.
+  // A compaction that was due could not run while the context was tombstoned, so announce it again.
   return { ...outcome, writes, header, events: [windowEvent(context, header, config, false)] };
 }
 
-/** A cut that changes nothing. */
+/** A no-op cut record, for a version that adds no message and leaves the window as it is. */
 export function statusCut(header: ContextHeader, version: number, stampMs: number): CutRecord {
   const { configRevision, lastSeq, leadingSeq, window } = header;
   return {

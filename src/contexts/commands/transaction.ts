@@ -1,6 +1,7 @@
 /**
- * Several commands on one context as one: each step reads the rows of those before it. Nothing is
- * stored unless `outcome` is returned, so a refusal is all that a failed step leaves.
+ * Runs several commands on one context atomically. Each step sees the writes of the earlier steps.
+ * The writes are only buffered, and are stored only if the caller returns `outcome()`. To abort,
+ * the caller returns a refusal instead.
  */
 import type { Command } from '../records/commands.ts';
 import { isVisible, writtenAt, type ContextHeader } from '../records/context-record.ts';
@@ -11,7 +12,7 @@ import type { ArchiveCommand } from './archiving.ts';
 import type { CoolingCommand } from './cooling.ts';
 import type { ReportStep } from './usage-reports.ts';
 
-/** A command that is not made of others. */
+/** A command that can run as one step of a transaction, because it is not composed of others. */
 export type StepCommand = Exclude<
   Command,
   | {
@@ -46,7 +47,7 @@ export class Transaction {
   readonly #apply: Scope['apply'];
   readonly #rows: Rows;
   readonly #uncachedRows: Rows;
-  /** The last write of each row, by table and name. */
+  /** The last write of each row, by table and `#nameOf`. */
   readonly #tables = new Map<Table, Map<RowKey, Write>>();
   readonly #events: ContextEvent[] = [];
   #header: Outcome['header'] = null;
@@ -76,19 +77,20 @@ export class Transaction {
     return this.#header ?? this.stored.header(this.context);
   }
 
-  /** Of all steps so far, also of a row that a later one has written again. */
+  /** The number of writes so far. A row that is written twice counts twice. */
   get writeCount(): number {
     return this.#writeCount;
   }
 
   /** The rows after the steps so far. */
   get rows(): Rows {
-    // Only the first step that makes a version may use the caches of messages, as a single command does.
+    // The message caches reflect the stored state. Once a step has raised the version they are
+    // outdated, so later steps bypass them.
     const hasChanged = this.header?.version !== this.stored.header(this.context)?.version;
     return hasChanged ? this.#uncachedRows : this.#rows;
   }
 
-  /** The context after the steps so far. Readers must be able to find it. */
+  /** The context after the steps so far. Throws if it is missing, purged or still being copied. */
   target(): Target {
     const { context, header, rows } = this;
     const config = rows.config(context);
@@ -116,7 +118,9 @@ export class Transaction {
     this.#call = call ?? this.#call;
   }
 
-  /** Also writes the header's row, which `run` does by itself. */
+  /**
+   * Like `add`, but also writes the header's row. Steps passed to `run` write that row themselves.
+   */
   addWithHeader(change: Change & { readonly header: ContextHeader }): void {
     this.add(change);
     this.add({ writes: [headerWrite(this.context, change.header)] });
@@ -136,7 +140,7 @@ export class Transaction {
     };
   }
 
-  /** No id has a zero byte. */
+  /** The map key of a row. A zero byte is a safe separator, because no context id contains one. */
   #nameOf(context: string, key: RowKey): RowKey {
     return context === this.context ? key : `${context}\0${key}`;
   }

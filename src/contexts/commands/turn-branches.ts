@@ -10,24 +10,31 @@ import { Removals } from '../records/past-messages.ts';
 import { isOfModel } from '../window/floor.ts';
 import type { Transaction } from './transaction.ts';
 
-/** After the turn's steps: displaced messages become a branch, and those that return cease to be one. */
+/**
+ * Updates `header.branches` after the turn's steps. Messages that the turn has rewound become a
+ * branch. Messages of a branch that the turn has appended again as copies leave the list.
+ */
 export function moveBranches(tx: Transaction, turn: TurnChanges, before: ContextHeader): void {
   const firstSeq = before.lastSeq + 1;
   if (turn.keepsBranch === true && turn.append !== null && turn.append.rewindTo >= 0) {
     const displaced = currentBefore(tx, turn.append.rewindTo + 1, firstSeq);
-    // The rewind has dropped the branches of the displaced messages.
+    // Start from `before.branches`, because the rewind has dropped the branches in its range.
     const seqs = union(before.branches ?? [], displaced);
     tx.addWithHeader({ header: withBranches(tx.target().header, seqs) });
   }
   if (tx.header?.branches === undefined || turn.copies.length === 0) return;
-  // A question that is asked again begins another exchange, so its first one stays whole.
+  // Only copies up to the model's last message count as returned. A copied question after it gets a
+  // new answer, so the original question stays in its branch, with the old answer.
   const end = historyEnd(tx, firstSeq);
   const returned = turn.copies.filter(({ index }) => firstSeq + index < end);
   const originals = [...new Set(returned.map(({ seq }) => seq))].toSorted((a, b) => a - b);
   tx.addWithHeader({ header: withoutBranches(tx.header, rangesOf(originals)) });
 }
 
-/** After a question was taken back from `fromSeq` on: a branch that had returned with it is one again. */
+/**
+ * Called after a call's question was rewound from `fromSeq` on. If that question included copies
+ * that had brought a branch back, the copies become a branch, so that the exchange stays readable.
+ */
 export function keepReturned(tx: Transaction, fromSeq: number): void {
   if (tx.header?.branches === undefined) return;
   const history = currentBefore(tx, fromSeq, historyEnd(tx, fromSeq));

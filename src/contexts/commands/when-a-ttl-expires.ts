@@ -25,7 +25,7 @@ export function expire(
 ): Outcome {
   const { stampMs } = proposal;
   const isDue = header !== undefined && stampMs >= expiresAt(header, rows.config(context) ?? null);
-  // An answer that is being written counts as a write.
+  // An open draft counts as a write in progress, so it postpones the expiry.
   return isDue && !isDrafting(rows, context, stampMs)
     ? erase(rows, context, header, proposal, { ok: true, type: 'expire', purged: true })
     : answer({ ok: true, type: 'expire', purged: false });

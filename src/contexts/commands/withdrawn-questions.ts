@@ -1,16 +1,17 @@
 /**
- * An answer needs its question: a command that changes or removes the question of an open draft
- * also ends that draft as stopped. A model call is a draft too, and gets its record (effects-on-calls.ts).
+ * Stops an open draft when a command changes or removes the question that the draft answers. A
+ * model call is a draft too, and is then recorded as stopped (effects-on-calls.ts).
  *
- * The question is taken from the log as it was when the draft was opened. It is the user's newest
- * messages in a row, and the tool results that the model has yet to answer:
+ * The question is read from the log as it was when the draft was opened. It consists of the newest
+ * consecutive user messages, and the tool results that the model has not answered yet:
  *
  *   system  user  assistant  user  user  call  result  call  result  | opened |  user
  *                            ^^^^  ^^^^                      ^^^^^^
  *
- * The model's own messages are no part of it, because writers save their progress in them. Nor
- * are the messages of a room's earlier speakers, unless the draft is theirs: such a bystander may
- * edit her post without stopping an answer. Her erasure does stop it (people/unfinished-answers.ts).
+ * The model's own messages are not part of the question, because clients edit them to save the
+ * progress of an answer. In a room, the messages of earlier speakers are not part of it either,
+ * unless the draft is theirs: a bystander may edit a post without stopping the answer to somebody
+ * else. Erasing that bystander does stop the answer (people/unfinished-answers.ts).
  */
 import { equalBytes } from '../../base/codec.ts';
 import { seqsOf } from '../../base/seq-ranges.ts';
@@ -33,12 +34,19 @@ import { isOfModel } from '../window/floor.ts';
 import { isSameInOrder } from './people/earlier-rules.ts';
 import type { Transaction } from './transaction.ts';
 
-/** Newest messages that are searched for a question. A change before them ends no draft. */
+/**
+ * How many of the newest messages are searched for the question. Changes to older messages stop no
+ * draft.
+ */
 const SEARCHED_MAX = 4096;
 
-/** Reads no row, because every append passes here. */
+/**
+ * Whether the command may have changed a draft's question. Runs on every append, so it reads no
+ * row.
+ */
 export function mayWithdraw(command: Command, { events }: Outcome): boolean {
-  // A patch changes only metadata, and a turn leaves no draft open but its own.
+  // `patch_message` changes only metadata, and after a turn's `call_begin` the only open draft is
+  // that of the new call.
   if (command.type === 'patch_message' || command.type === 'call_begin') return false;
   return events.some(
     ({ type }) => type === 'message_replaced' || type === 'message_removed' || type === 'rewound',
@@ -47,7 +55,10 @@ export function mayWithdraw(command: Command, { events }: Outcome): boolean {
 
 interface Rules {
   readonly format: number;
-  /** A person's erasure spares the drafts that have an author. It ends her own by itself. */
+  /**
+   * Leave drafts that have an author open. Set during a person's erasure, which must not stop other
+   * people's drafts, and ends that person's own drafts separately (people/erase-person.ts).
+   */
   readonly sparesNamed: boolean;
 }
 
@@ -99,7 +110,9 @@ function questionOf(tx: Transaction, { id, asked, isCall }: Answering): number[]
     if (row === null || isOfModel(row)) {
       if (asker !== null) break;
       isAnswered = true;
-      // A call continues a prefill. A message that only the archive has may be the user's.
+      // The last message counts as part of the question in two cases: it is a prefill (the start of
+      // an answer) that a model call continues, or it is only in the archive and so may be a user
+      // message.
       if (seq === log.at(-1) && (isCall || row === null)) question.push(seq);
       continue;
     }
@@ -118,7 +131,10 @@ interface Question {
   readonly seqs: readonly number[];
 }
 
-/** The place of the question after the command. Null if it is withdrawn. */
+/**
+ * The draft's `asked` after the command: unchanged, or updated if the question was appended again
+ * under new seqs. Null if the question was changed or removed, so that the draft must stop.
+ */
 function askedAfter(tx: Transaction, { asked, seqs }: Question, format: number): Asked | null {
   const { rows, context, header } = tx.target();
   const removals = new Removals(rows, context);
@@ -139,11 +155,13 @@ function askedAfter(tx: Transaction, { asked, seqs }: Question, format: number):
 }
 
 /**
- * A client inserts a message by a rewind that appends the later ones again, under their ids.
- * Returns the new seq of the first of `newestFirst`, or null unless all of them have returned.
+ * Finds a question that the command has removed and appended again. Clients insert a message that
+ * way: they rewind, and append the later messages again with the same ids. Returns the new seq of
+ * the question's newest message, or null unless all its messages were appended again.
  */
 function movedTo(tx: Transaction, newestFirst: readonly NewMessage[], format: number) {
-  // Equal words alone may be another question, such as a second "yes".
+  // Without any id, equal text does not prove that it is the same question: "yes" may be said
+  // twice.
   if (newestFirst.every(({ idText }) => idText.length === 0)) return null;
   const { rows, context, header } = tx.target();
   const lastBefore = tx.stored.header(context)?.lastSeq ?? 0;
@@ -157,13 +175,15 @@ function movedTo(tx: Transaction, newestFirst: readonly NewMessage[], format: nu
   return found.length === newestFirst.length ? Math.max(...found) : null;
 }
 
-/** Also if neither has one. */
+/** Whether two messages have the same client id, or both have none. */
 function hasSameId(a: NewMessage, b: NewMessage, format: number): boolean {
   if (equalBytes(a.idText, b.idText)) return true;
   return hasRule(format, 'sameAsJson') && idKey(a.idText) === idKey(b.idText);
 }
 
-/** A client that writes a message back may respell its JSON. */
+/**
+ * Compares JSON values, because a client that sends a message back may serialise it differently.
+ */
 function hasSameContent(a: NewMessage, b: NewMessage, format: number): boolean {
   if (!hasRule(format, 'sameAsJson')) return isSameInOrder(a, b);
   const isSpeltSame = equalBytes(a.roleText, b.roleText) && equalBytes(a.partsText, b.partsText);
