@@ -5,7 +5,7 @@
  *
  *   Postgres is at            it lacks                        remedy
  *   `acked` or later          nothing
- *   `journaled` or later      entries of the journal          rewind their marks, repeat their erasures
+ *   `journaled` or later      entries of the journal          rewind watermarks, repeat erasures
  *   `released` or later       only what the nodes still have  write the whole group again
  *   less than `released`      something that left the nodes   an operator decides
  */
@@ -28,7 +28,8 @@ export function laterOf(a: GroupPosition, b: GroupPosition): GroupPosition {
 }
 
 /**
- * A deletion in the archive, which may be repeated. It spares a later life than `incarnation`.
+ * An idempotent deletion in the archive. If the id was purged and used again, the newer context has
+ * a higher `incarnation` and is not affected. Each kind deletes or does the following:
  *
  *   context    all content of a purged context
  *   messages   the content of the messages `from` to `upto`
@@ -44,7 +45,7 @@ const BASE_ERASURE = record({
   from: UINT,
   upto: UINT,
 });
-/** `keeps`: of erased messages. Needs TURN_FORMAT. */
+/** `keeps`: the skeleton that erased messages retain (../erasures.ts). Needs TURN_FORMAT. */
 export const ARCHIVE_ERASURE = withOptional(BASE_ERASURE, 'keeps', KEEPS);
 export interface ArchiveErasure extends ValueOf<typeof ARCHIVE_ERASURE> {}
 
@@ -55,7 +56,10 @@ export function archiveErasure(
   return { kind, context: '', incarnation: 0, from: 0, upto: 0, ...fields };
 }
 
-/** The archived marks that a context had before a flush. */
+/**
+ * A context's archive watermarks before a flush. If Postgres loses the flush, they are rewound to
+ * these values, so that the rows are written again.
+ */
 const FORMER_WATERMARKS = record({
   context: STRING,
   incarnation: UINT,
@@ -80,9 +84,9 @@ const STATE = record({
   acked: GROUP_POSITION,
   /** The journal has every flush and erasure after this position. */
   journaled: GROUP_POSITION,
-  /** Rows have left the nodes because Postgres had this position. */
+  /** The nodes have deleted rows of their own, relying on Postgres having this position. */
   released: GROUP_POSITION,
-  /** The keys of the entries are `firstKey` up to, not including, `endKey`. Their positions ascend. */
+  /** Entries have the keys from `firstKey` up to, not including, `endKey`, in position order. */
   firstKey: UINT,
   endKey: UINT,
   /** The time of the oldest entry, if there is one. */
@@ -110,7 +114,7 @@ export function archiveStateWrite(state: JournalState | null): Write {
   return { table: 'archiveState', context: '', key: '', value: state && STATE_ROW.encode(state) };
 }
 
-/** Notes that rows leave the nodes because Postgres has this position. */
+/** Records that the nodes delete rows because Postgres has committed `position`. */
 export function releaseWrite(rows: GroupRows, position: GroupPosition): Write {
   const state = archiveState(rows);
   return archiveStateWrite({

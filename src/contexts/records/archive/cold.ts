@@ -9,15 +9,16 @@
  *
  * Invariants, and what enforces them:
  *
- *   C1  An image has exactly the rows of its context. Any write ends the phase `copying`, and `cool`
- *       needs that phase and the image's number (commands/cooling.ts).
- *   C2  No row leaves before Postgres has had the image for the grace (src/jobs/cooling.ts).
+ *   C1  An image has exactly the rows of its context. Any write ends the phase `copying`, and
+ *       `cool` needs that phase and the image's number (commands/cooling.ts).
+ *   C2  No row leaves until Postgres has had the image for a grace period (src/jobs/cooling.ts).
  *   C3  A row that has left never reads as absent. Apply answers `image_needed`, reads go through
  *       `ArchivePages.over`, and anything else throws (src/replication/machine.ts).
- *   C4  What returns matches the digest in the header (archiver/images/image.ts).
+ *   C4  Rows that a thaw brings back match the header's digest (archiver/images/image.ts).
  *   C5  An erasure is complete only after the images that had its content are deleted, and no late
  *       write adds one (src/jobs/erasure.ts, archiver/images/writer.ts).
- *   C6  Nothing leaves for an archive that has lost what it acknowledged (archiver/positions/watch.ts).
+ *   C6  No row leaves the nodes while the archive lacks writes that it has acknowledged
+ *       (archiver/positions/watch.ts).
  *   C7  Only an erasure deletes an image that a header names (archiver/images/store.ts).
  */
 import { row, UINT } from '../../../base/codec.ts';
@@ -30,12 +31,15 @@ import { IMAGE_TABLES, type Rows, type Table, type Write } from '../tables.ts';
 
 /** Rows that one command deletes or brings back. */
 export const IMAGE_STEP_ROWS_MAX = 1000;
-/** More calls would take too long to pack, or to move to the ledger. They stay as they are. */
+/**
+ * The most model calls that cooling packs (packed-calls.ts). More would take too long to pack, or
+ * to move to the ledger, so such a context keeps its `cost` rows on the nodes.
+ */
 const PACKED_CALLS_MAX = 999;
 
 export type ColdHeader = ContextHeader & { readonly cold: NonNullable<ContextHeader['cold']> };
 
-/** Whether the image stands for the context's rows. Any of them may be gone from the nodes. */
+/** Whether the archive's image is the authoritative copy. The nodes may then lack any row. */
 export function isCold(header: ContextHeader | null | undefined): header is ColdHeader {
   return header?.cold !== undefined && header.cold.phase !== 'copying';
 }
@@ -56,9 +60,11 @@ export function hasImage(
 /** Whether the rows of this table are to be read from the image. */
 export function hasLeft(header: ContextHeader | undefined, table: Table): header is ColdHeader {
   if (!isCold(header) || !IMAGE_TABLES.includes(table)) return false;
-  // `cool` deletes these itself, and the last `thaw` reads those that earlier ones have brought.
+  // `marked` is always read from the node: `cool` deletes its rows itself, and the last `thaw`
+  // command rebuilds the mark index from the rows that earlier pages have restored.
   if (table === 'marked') return false;
-  // Early calls have their model from a revision.
+  // `revision` rows stay or leave together with `cost` rows: a call in an old format names no
+  // model, which is then looked up in the revision of the settings.
   if (table !== 'cost' && table !== 'revision') return true;
   const { from = 0, end = 0 } = header.costKeys ?? {};
   return end - from - 1 <= PACKED_CALLS_MAX;
@@ -91,7 +97,7 @@ export function hasPromisedRows(
 
 const NEWEST_IMAGE = row(UINT);
 
-/** The highest number of an image that a context of the group has left for; 0 if none has. */
+/** The highest image number with which a context of this group has gone cold; 0 if none has. */
 export function newestImage(rows: Pick<Rows, 'get'>): number {
   return NEWEST_IMAGE.decode(rows.get('newestImage', '', '')) ?? 0;
 }

@@ -1,6 +1,7 @@
 /**
- * Lost contexts. Once an operator has accepted that the archive lacks something that has left the
- * nodes, `header.lost` says what it is. Requests that need it fail for good, and all others go on.
+ * Lost contexts. Once an operator has accepted that the archive has lost data that the nodes no
+ * longer have, `header.lost` records what is missing. Requests that need the missing data fail
+ * permanently, and all other requests work as before.
  */
 import { minus, union, within, type SeqRanges } from '../../../base/seq-ranges.ts';
 import { trimmedRanges, unarchivedHeader } from './archive-marks.ts';
@@ -9,7 +10,7 @@ import { NEW_RULES, type ContextHeader, type LostPart } from '../context-record.
 import type { MessageRow } from '../message.ts';
 import { EMPTY_WINDOW } from '../window-state.ts';
 
-/** A call's key in the archive begins with its version. */
+/** A model call found in the archive. The call's key there begins with `version`. */
 export interface CallPlace {
   readonly version: number;
   readonly lastSeq: number;
@@ -18,7 +19,9 @@ export interface CallPlace {
 export interface FoundMessage {
   readonly row: MessageRow;
   readonly isRemoved: boolean;
-  /** Its source has the edits and removals up to this version. */
+  /**
+   * The table or image in which the row was found reflects edits and removals up to this version.
+   */
   readonly asOf: number;
 }
 
@@ -29,16 +32,20 @@ export interface Remains {
   /** The pieces of whole files and large texts, by SHA-256. */
   readonly files: ReadonlyMap<string, readonly Uint8Array[]>;
   readonly calls: readonly CallPlace[];
-  /** Of the context in the tables. */
+  /** The context's version according to the archive's tables. */
   readonly version: number;
   readonly lastSeq: number;
 }
 
-/** The header with this loss, as far as it has left the nodes, in place of an earlier one. */
+/**
+ * Records `loss` in the header, replacing any earlier loss. Only data that has left the nodes can
+ * be lost, so seqs that the nodes still have are ignored.
+ */
 export function withLoss(before: ContextHeader, loss: LostPart): ContextHeader {
   const { lost: earlier, ...header } = before;
   if (loss.isImage && isCold(before)) {
-    // The cooling job deletes the pages that have returned, and stops asking for the next.
+    // Abort any thaw: in the phase `leaving`, the cooling job deletes the pages that have already
+    // returned, and no further page is requested.
     const phase = before.cold.phase === 'cold' ? 'cold' : 'leaving';
     const cold = { ...before.cold, phase, pagesBack: 0 } as const;
     return { ...header, cold, lost: { isImage: true, seqs: [], clearedSeq: 0 } };
@@ -49,7 +56,7 @@ export function withLoss(before: ContextHeader, loss: LostPart): ContextHeader {
   return seqs.length === 0 ? header : { ...header, lost: { isImage: false, seqs, clearedSeq } };
 }
 
-/** Whether the context counts as lost. */
+/** Whether the image is lost, or a message is lost that no `clear` has erased since. */
 export function isLost({ lost }: ContextHeader): boolean {
   return lost !== undefined && (lost.isImage || (lost.seqs.at(-1) ?? 0) > lost.clearedSeq + 1);
 }
@@ -64,7 +71,7 @@ export function archivedRanges(header: ContextHeader): SeqRanges {
   return header.lost.isImage ? [] : minus(trimmedRanges(header), header.lost.seqs);
 }
 
-/** The header of a context that has kept its settings, and has no message yet. */
+/** The header reset to an empty log and window, as the base for rebuilding a lost context. */
 export function withoutLog(original: ContextHeader): ContextHeader {
   const {
     lost: _lost,

@@ -1,13 +1,14 @@
 /**
- * Decides what a salvage takes from the remains of a context, which may be older than its header.
- * The header counts the removed messages, but only the lost image named them. What it does prove:
+ * Plans the salvage of a context whose image is lost. The remains in the archive may be older than
+ * the header, and so miss removals. The header has the number of removed messages, but only the
+ * lost image had their seqs. These facts are certain:
  *
  *   - A message in the window is current.
  *   - An erased message is removed, and `erasedSeqs` lists it.
  *   - A source with the version of the last edit or removal has all of them.
  *
- * If the count leaves a choice, every message that it may mean is withheld: it returns as a removed
- * message with its content, so people can read it, and no model gets it.
+ * If these facts do not identify all removed messages, every candidate is withheld: it is restored
+ * as a removed message with its content, so people can read it, but no model gets it.
  */
 import {
   countOf,
@@ -31,7 +32,7 @@ export interface SalvageLoss {
   /** Messages that may be current, and have no content anywhere. */
   readonly messages: number;
   readonly withheld: number;
-  /** Files and large texts. */
+  /** Number of files and large texts that restored messages refer to, but that were not found. */
   readonly files: number;
   /** A message may have the content from before an edit. */
   readonly mayLackEdits: boolean;
@@ -44,7 +45,10 @@ export interface SalvagePlan {
   readonly contents: ReadonlyMap<number, MessageRow>;
   readonly current: SeqRanges;
   readonly loss: SalvageLoss;
-  /** If not, the context stays lost, and the archive keeps what it has. */
+  /**
+   * False if the salvage would restore no current message, or might reveal erased content. The
+   * context then stays lost, and the archive keeps the remains.
+   */
   readonly isWorthwhile: boolean;
 }
 
@@ -55,7 +59,7 @@ interface Evidence {
   readonly shown: SeqRanges;
 }
 
-/** Messages that are certainly removed, and others among which the rest of the count is. */
+/** `removed`: certainly removed. `suspects`: candidates for the removals still unidentified. */
 interface Removed {
   readonly removed: SeqRanges;
   readonly suspects: SeqRanges;
@@ -81,7 +85,9 @@ export function planSalvage(
   let mayRevealErased = false;
   for (const [seq, found] of remains.messages) {
     if (found.row.isErased === true || isErased(seq, found)) continue;
-    // Releases before authors kept no list of erasures, and that of a removed message makes no version.
+    // A message without an author may date from a release that kept no list of erasures. Erasing an
+    // already removed message does not raise the version either, so such a message may be erased
+    // without any trace. Its content must not come back.
     const mayBeUnlisted = header.erasedVersion > 0 && found.row.author === '';
     if (mayBeUnlisted && holds(removed, seq)) continue;
     if (mayBeUnlisted && holds(suspects, seq) && found.asOf < header.erasedVersion)
@@ -112,7 +118,10 @@ export function filesIn(rows: Iterable<MessageRow>): Set<string> {
   return shas;
 }
 
-/** Narrows the suspects until the header's count is explained. `known`: the removals that have a record. */
+/**
+ * Identifies the `header.removedCount` removed messages as far as the evidence allows. `known`: the
+ * removals that the remains or the list of erasures record.
+ */
 function findRemoved(evidence: Evidence, known: SeqRanges): Removed {
   const { header, remains, shown } = evidence;
   const unexplained = (removed: SeqRanges): number =>
@@ -128,21 +137,24 @@ function findRemoved(evidence: Evidence, known: SeqRanges): Removed {
   const open = minus(outside, removed);
   const upToDate = seqsWhere(remains, ({ asOf }) => asOf >= header.editedVersion);
   let suspects = minus(open, upToDate);
-  // One command removes one message, or a run of them.
+  // A single command removes one contiguous run, so the missed removal lies in the same gap of the
+  // window as the first hole.
   if (holes[0] !== undefined && lacksOneRemoval(evidence)) {
     const start = startOf(outside, holes[0]);
     suspects = within(suspects, start, outside[outside.indexOf(start) + 1] ?? start);
   }
-  // A flush that was cut short has given the tables a version whose removals they lack.
+  // Too few suspects: an interrupted flush can store a version in the tables without its removals.
+  // So the rows that look up to date are suspects too.
   if (countOf(suspects) < count) suspects = open;
   if (countOf(suspects) <= count) return { removed: union(removed, suspects), suspects: [] };
   return { removed, suspects };
 }
 
 /**
- * The holes in the window that only a removal explains. A policy drops the oldest messages first,
- * and spares no answer of an earlier turn, so it makes no hole behind the answers of two turns.
- * Calls and results also leave when their other half has left.
+ * The gaps in the window that only a removal can explain. A policy drops the oldest messages first,
+ * and keeps no answer of an earlier turn. So once the window has shown the answers of two turns, a
+ * later gap is not the policy's work. Tool calls and results are not counted, because each also
+ * leaves the window when its counterpart does.
  */
 function holesOfRemovals({ header, remains, shown }: Evidence): SeqRanges {
   const { window, lastSeq } = header;
@@ -168,7 +180,10 @@ function holesOfRemovals({ header, remains, shown }: Evidence): SeqRanges {
   return rangesOf(holes);
 }
 
-/** Whether the tables are whole, and lack only new messages and one command, which has removed some. */
+/**
+ * Whether the archive's tables have no gaps, and lag behind the header only by appends and by
+ * exactly one other command, which was a removal.
+ */
 function lacksOneRemoval({ header, remains }: Evidence): boolean {
   const otherVersions = header.version - remains.version - (header.lastSeq - remains.lastSeq);
   if (otherVersions !== 1) return false;
@@ -179,7 +194,7 @@ function lacksOneRemoval({ header, remains }: Evidence): boolean {
 
 function mayLackEdits(evidence: Evidence, current: SeqRanges): boolean {
   const { header, remains } = evidence;
-  // A salvage forgets the edits before it.
+  // An earlier salvage has dropped the history of edits, so its version counts as an edit.
   const editedVersion = Math.max(header.editedVersion, header.salvagedVersion ?? 0);
   const isOlder = (seq: number): boolean => (remains.messages.get(seq)?.asOf ?? 0) < editedVersion;
   return seqsOf(current).some(isOlder) && !lacksOneRemoval(evidence);
