@@ -1,12 +1,14 @@
 /**
- * Link of a context to the settings of its application. It is apart from the metadata, which a
- * client may replace.
+ * Link from a context to the settings of its application. It is stored outside the metadata,
+ * because a client may replace the metadata.
  */
 import { BOOL, record, STRING, type ValueOf } from '../../../base/codec.ts';
 
 export const APP_LINK = record({
   name: STRING,
-  /** False once somebody has set the context's own. */
+  /**
+   * Whether the context inherits the application's TTL. False once a client has set a TTL on it.
+   */
   followsTtl: BOOL,
   followsPolicy: BOOL,
   /** At the last call, the application had a model server of its own. */
@@ -14,7 +16,10 @@ export const APP_LINK = record({
 });
 export interface AppLink extends ValueOf<typeof APP_LINK> {}
 
-/** A setting that a client's change names becomes the context's own, even with the same value. */
+/**
+ * The link after a client's change of settings. A setting that the change names is no longer
+ * inherited from the application, even if its value is the same.
+ */
 export function linkAfter(
   link: AppLink,
   change: { readonly ttlSeconds?: number; readonly policy?: object },

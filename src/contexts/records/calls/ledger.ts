@@ -1,6 +1,7 @@
 /**
- * The table `ledger`: sums of the model calls that have no context, because they were only passed
- * on or their context was purged. Each group has a row for a tenant and a day. It holds no id.
+ * The table `ledger`: sums of the model calls that have no context, because the gateway only
+ * proxied them or their context was purged. Each group has one row per tenant and day. The rows
+ * hold no context ids.
  * The calls of an application are also in a ledger of its own, so that they never compete with
  * other applications for the entries of a row.
  *
@@ -34,21 +35,24 @@ import { hasRule } from '../format-rules.ts';
 
 /** Providers change their rates at multiples of this size of the input, such as 200,000. */
 const SIZE_STEP_TOKENS = 8000;
-/** Entries of a row. Further calls are summed without their names, and so have no price. */
+/** Limit of entries per row. Further calls are summed without provider and model, so unpriced. */
 const ENTRIES_MAX = 256;
-/** Commands of a row whose repetition is recognised. */
+/** A row remembers the tags of this many `ledger_add` commands, so that a retry is counted once. */
 const TAGS_MAX = 64;
 const SPAN_DAYS = 32;
-/** Above every day. */
+/** Key of the index row. The other rows are keyed by day number, which never gets this high. */
 const INDEX_KEY = 2 ** 32;
 
 const BASE_ENTRY = record({
   provider: STRING,
   model: STRING,
   tier: STRING,
-  /** 0: the calls are of unknown size, and any tokens are the store's own count. */
+  /**
+   * Input size of each call, in steps of SIZE_STEP_TOKENS. 0: the upstream reported no size, and
+   * any tokens in the entry were counted by the store.
+   */
   sizeClass: UINT,
-  /** Their writes to the prompt cache last an hour, unless a pass says otherwise. */
+  /** The calls' cache writes are priced at the one-hour rate, unless `passes` has exact counts. */
   hasHourCache: BOOL,
   calls: UINT,
   inputTokens: UINT,
@@ -65,11 +69,11 @@ const SPAN = record({ firstDay: UINT, calls: UINT });
 const INDEX_ROW = row(list(SPAN));
 
 export interface LedgerSpan extends ValueOf<typeof SPAN> {
-  /** The first day after it. */
+  /** The first day after the span. */
   readonly endDay: number;
 }
 
-/** A ModelCall will do. */
+/** The fields of a ModelCall that the ledger reads. */
 interface LedgerCall {
   readonly usage: Usage;
   readonly stampMs: number;
@@ -77,9 +81,9 @@ interface LedgerCall {
   readonly ttlSeconds?: number;
 }
 
-/** Stands in the keys of a ledger's rows where other tables have a context. */
+/** Name of a tenant's or an application's ledger. Row keys have it in place of a context id. */
 export function ledgerName(tenant: string, app?: string): string {
-  // JSON leaves no control characters, which storage keys cannot hold.
+  // JSON.stringify escapes control characters, which storage keys cannot hold.
   return storedId(tenant, app === undefined ? '*' : `*${JSON.stringify(app)}`);
 }
 
@@ -117,7 +121,10 @@ export function addToLedger(rows: Rows, command: CommandOf<'ledger_add'>): Outco
   return { ...done, writes: [write, indexWrite(rows, name, [day]), ...ofApp] };
 }
 
-/** Adds calls that a context loses. `appLedger`: see `appLedgerOf`. */
+/**
+ * Adds calls whose rows are deleted from a context to the tenant's ledger, so that they stay on the
+ * bill. `appLedger`: the application's ledger, which gets them too (see `appLedgerOf`).
+ */
 export function ledgerWrites(
   rows: Rows,
   { context, appLedger }: { readonly context: string; readonly appLedger: string | undefined },
@@ -140,7 +147,7 @@ function writesOfCalls(rows: Rows, name: string, calls: readonly LedgerCall[]): 
   return [...writes, indexWrite(rows, name, days)];
 }
 
-/** `days`: one for each new call. */
+/** Counts new calls in the ledger's index. `days` has one element per call. */
 function indexWrite(rows: Rows, name: string, days: readonly number[]): Write {
   const counts = new Map(ledgerSpans(rows, name).map(({ firstDay, calls }) => [firstDay, calls]));
   for (const day of days) {
@@ -179,7 +186,7 @@ function entryOf({ usage, contextModel = '', ttlSeconds = 0 }: LedgerCall): Ledg
     cachedTokens,
     cacheWriteTokens: details?.cacheWriteTokens ?? 0,
     passes: details?.billing?.passes ?? [],
-    // No rate applies, so calls of all sizes share an entry.
+    // The upstream reported its charge, so no rate is needed and calls of all sizes share an entry.
     ...(chargedNanos !== undefined && { chargedNanos, sizeClass: 1, passes: [] }),
   };
 }
@@ -205,7 +212,7 @@ function hasSameRates(a: LedgerEntry, b: LedgerEntry): boolean {
   return shapeOf(a.passes) === shapeOf(b.passes);
 }
 
-/** Whether its calls are unmeasured, and the store has counted their tokens. */
+/** Whether the entry's tokens were counted by the store, because the upstream reported none. */
 export function hasCount({ sizeClass, inputTokens, outputTokens }: LedgerEntry): boolean {
   return sizeClass === 0 && inputTokens + outputTokens > 0;
 }

@@ -2,8 +2,8 @@
  * The table `cost`: reported model calls in the order of their versions, and their sums.
  *
  * The header has the range of the keys, so no lookup asks for a missing row. The first row has the
- * sums. `clear` empties the range, and the erasure deletes the rows below it. The table `callId`
- * has a row for each call with an id.
+ * sums. `clear` moves the start of the range to its end, and the erasure job then deletes the rows
+ * below the range. The table `callId` has a row for each call with an id.
  */
 import { firstWhere } from '../../../base/binary-search.ts';
 import { BOOL, list, oneOf, record, row, STRING, UINT, withOptional } from '../../../base/codec.ts';
@@ -25,7 +25,7 @@ const BASE_CALL = record({
   usage: USAGE,
   stampMs: UINT,
   lastSeq: UINT,
-  /** Of the stored window. */
+  /** Size of the stored window by the store's own token count. */
   countedTokens: UINT,
   stableSinceVersion: UINT,
   /** The budget left out messages of the stored window. */
@@ -33,14 +33,14 @@ const BASE_CALL = record({
   calibration: UINT,
   ttlSeconds: UINT,
 });
-/** `contextModel`: from FLOOR_FORMAT on, if the report names no model. */
+/** `contextModel`: the context's model, stored if the report names none. Needs FLOOR_FORMAT. */
 const MODEL_CALL = withOptional(BASE_CALL, 'contextModel', STRING, 1);
 export interface ModelCall extends ValueOf<typeof MODEL_CALL> {}
 
 const MISS = record({
-  /** null: only new messages were paid. */
+  /** Cause of the prompt cache miss. Null if there was none: only new messages were uncached. */
   cause: oneOf<MissCause | null>(null, ...MISS_CAUSES),
-  /** Missed tokens beyond those of new messages. */
+  /** Uncached input tokens beyond those of the new messages. */
   extraTokens: UINT,
 });
 export interface Miss extends ValueOf<typeof MISS> {}
@@ -56,7 +56,10 @@ export const SUMS_ROW = row(list(SUM));
 export const NO_CALLS: CostSum = { calls: 0, input: 0, cached: 0, output: 0, extra: 0 };
 export const NO_SUMS = [NO_CALLS, ...MISS_CAUSES.map(() => NO_CALLS)];
 
-/** `key`: no row of the call is below it, so the id ends with a `clear`. */
+/**
+ * Row of the table `callId`. `key` is a lower bound of the call's key in `cost`. A `clear` moves
+ * the range of valid keys past it, which invalidates the id without deleting this row.
+ */
 export const CALL_ID_ROW = row(record({ tokens: UINT, key: UINT }));
 
 export function tokensOf({ inputTokens, outputTokens }: Usage): number {
@@ -74,7 +77,7 @@ export function chargeOf(usage: Usage): number | undefined {
   return resultOf(usage)?.chargedNanos;
 }
 
-/** Undefined unless a node made the call. */
+/** How the call ended. Undefined unless a node made the call; a client's report has no result. */
 export function resultOf({ details }: Usage): CallResult | undefined {
   return details?.billing?.result;
 }
@@ -85,23 +88,23 @@ export function withResult(usage: Usage, result: CallResult): Usage {
   return { ...usage, details: { ...details, billing: { ...details.billing, result } } };
 }
 
-/** An unmeasured call with the store's own count of its tokens; undefined if it has none. */
+/** The usage of an unmeasured call, filled in with the store's own token counts, if it has any. */
 export function asCounted(usage: Usage): Usage | undefined {
   const counted = resultOf(usage)?.counted;
   return counted && { ...usage, ...counted };
 }
 
-/** A call that the upstream did not take has a row, and is in no sum. */
+/** Whether the upstream refused the call. A refused call is listed, but counts in no sum. */
 export function isRefused(usage: Usage): boolean {
   return resultOf(usage)?.isRefused === true;
 }
 
-/** The size of a refused call is known: it has none. */
+/** Whether the call's usage is unknown. A refused call is known to have used nothing. */
 export function isUnmeasured(usage: Usage): boolean {
   return !isMeasured(usage) && !isRefused(usage);
 }
 
-/** As the API and the archive show it. */
+/** Renders a call's result as the JSON that the API and the archive show. */
 export function renderResult({ status, error, firstTokenMs, durationMs }: CallResult) {
   return {
     status,
@@ -111,7 +114,10 @@ export function renderResult({ status, error, firstTokenMs, durationMs }: CallRe
   };
 }
 
-/** Whether the call's counts tell of the application's prompt, and so of its cache. */
+/**
+ * Whether the call measured the conversation's own prompt, and so says something about its prompt
+ * cache. False without input tokens, and for a side call with a different prompt (`isAside`).
+ */
 export function isOfPrompt({ inputTokens, details }: Usage): boolean {
   return inputTokens > 0 && details?.billing?.isAside !== true;
 }
@@ -124,8 +130,8 @@ export function hourTokensOf({ details }: Usage): number | undefined {
 }
 
 /**
- * Rows that a late report moves or replaces; all earlier ones are final. One that comes after more
- * later calls is not stored.
+ * A late usage report is inserted in version order, which rewrites the rows after it. This bounds
+ * those rows: all earlier ones are final, and a report that belongs among them is dropped.
  */
 export const LATER_CALLS_MAX = 256;
 
@@ -142,7 +148,7 @@ export function lacksCalls(header: ContextHeader): boolean {
 
 export class CostRows {
   readonly sumsKey: number;
-  /** Keys of the calls, without `end`. */
+  /** The calls have the keys from `first` up to, not including, `end`. */
   readonly first: number;
   readonly end: number;
   readonly #rows: Rows;

@@ -1,24 +1,28 @@
 /**
- * The gateway fits a context to its model. The budget that somebody has set is kept beside the
- * fit, and windows are cut to the smaller of the two. Needs CALL_FORMAT.
+ * A fit is the token budget that the gateway derives from the context size of a model. A budget
+ * that a client has set is stored beside the fit, and windows are cut to the smaller of the two.
+ * Needs CALL_FORMAT.
  */
 import { record, STRING, UINT, type ValueOf } from '../../../base/codec.ts';
 
 export const MODEL_FIT = record({
   model: STRING,
-  /** The tokens that the model takes; 0 if they are only guessed. */
+  /** The model's context size in tokens; 0 if it is unknown and `budget` is a guess. */
   size: UINT,
   /** When a call showed that size, in milliseconds since the epoch; 0 if none did. */
   learntAt: UINT,
-  /** The room that it leaves for a window. */
+  /** The token budget that this size leaves for a window. */
   budget: UINT,
 });
 export interface ModelFit extends ValueOf<typeof MODEL_FIT> {}
 
-/** As `tokenBudget` of a change that has a fit, and as `givenBudget`: nobody has set a budget. */
+/**
+ * Means that no client has set a budget. Valid as the stored `givenBudget`, and as the
+ * `tokenBudget` of a change of settings that carries a fit.
+ */
 export const NO_BUDGET = 0;
 
-/** The budget in force. A guess does not bound a budget that somebody has set. */
+/** The effective budget. A guessed fit (`size` 0) never lowers a budget that a client has set. */
 export function fittedBudget(
   given: number,
   { size, budget }: Pick<ModelFit, 'size' | 'budget'>,

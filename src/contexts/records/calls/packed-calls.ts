@@ -1,7 +1,8 @@
 /**
- * The table `packedCalls`: the calls of a cold context, as far as bills need them, at about 20 bytes
- * each. So no bill and no purge waits for the archive, and a new price still reaches old calls.
- * Calls that differ only in their numbers share a shape.
+ * The table `packedCalls`: a compact copy of a cold context's model calls, about 20 bytes each,
+ * with only the fields that billing reads. It stays on the nodes, so neither a bill nor a purge
+ * waits for the archive, and a changed price still applies to old calls. Calls that differ only in
+ * their numbers share a shape: one stored copy of all other fields.
  */
 import {
   decoded,
@@ -27,7 +28,7 @@ const COUNTS = record({
   firstTokenMs: UINT_OR_NONE,
   durationMs: UINT_OR_NONE,
   chargedNanos: UINT,
-  /** Of each pass. */
+  /** The unit counts of each billing pass. The shape has the names of the units. */
   units: list(list(DOUBLE)),
 });
 type Counts = ValueOf<typeof COUNTS>;
@@ -84,7 +85,7 @@ export function billedCalls(rows: Rows, context: string): BilledCalls {
   return { first, end, at, modelOf: (call) => stored.modelOf(call) };
 }
 
-/** For a context that is still hot. */
+/** Packs a context's calls into one row. Must run while the node still has the `cost` rows. */
 export function packedCallsWrites(rows: Rows, context: string): Write[] {
   const stored = new CostRows(rows, context);
   const numbers = new Map<string, number>();
@@ -125,7 +126,7 @@ function countsOf(usage: Usage): Counts {
   };
 }
 
-/** Also leaves out what no bill reads. */
+/** The usage with its numbers replaced by `counts`, and without fields that billing ignores. */
 function withCounts({ details }: Usage, counts: Counts): Usage {
   const { inputTokens, outputTokens, cachedTokens, cacheWriteTokens } = counts;
   const usage = { version: 0, toolTokens: 0, inputTokens, outputTokens, cachedTokens };
