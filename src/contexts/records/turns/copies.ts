@@ -10,7 +10,7 @@ import type { Rows, Write } from '../tables.ts';
 /** `count` messages from `copy` on repeat those from `original` on. */
 const RUNS = row(list(record({ original: UINT, copy: UINT, count: UINT })));
 
-/** An erasure follows all runs in one command. Beyond this number, the oldest are forgotten. */
+/** Limit of runs per context, as one erasure command follows them all. The oldest are dropped. */
 const RUNS_MAX = 4096;
 
 export interface Copy {
@@ -39,7 +39,8 @@ export function copiesOf(rows: Rows, context: string, seqs: SeqRanges): SeqRange
     const met = within(found, from, from + count).map((seq) => seq - from + to);
     for (let i = 0; i < met.length; i += 2) found = withRange(found, met[i] ?? 0, met[i + 1] ?? 0);
   };
-  // Runs are in the order of their copies: back to the first original, then forth to the last copy.
+  // Runs are sorted by the seq of the copy. So a backward pass finds the first original, even
+  // through copies of copies, and a forward pass then finds all its copies.
   for (const { original, copy, count } of runs.toReversed()) follow(copy, original, count);
   for (const { original, copy, count } of runs) follow(original, copy, count);
   return minus(found, seqs);

@@ -1,4 +1,6 @@
-/** The kinds of src/messages/turns.ts for stored rows, and what an erased row keeps of them. */
+/**
+ * Classifies stored rows by the kinds of src/messages/turns.ts, and makes erased rows' skeletons.
+ */
 import { textOf } from '../../../base/codec.ts';
 import { parseOr } from '../../../base/json.ts';
 import { ROLES, type Speaker } from '../../../messages/roles.ts';
@@ -14,7 +16,10 @@ const SPEAKERS: Readonly<Record<RoleKind, Speaker | undefined>> = {
   [RoleKind.tool]: 'tool',
 };
 
-/** Of a row with content. A head has no texts, so its caller must give the `role`. */
+/**
+ * The kind of a row that is not erased. For a head (a row decoded without its texts), the caller
+ * must pass `role`, because the role's name is among the texts.
+ */
 export function kindOfRow(row: MessageRow, role?: string): Kind {
   const speaker = SPEAKERS[row.roleKind] ?? ROLES.get(role ?? roleOf(row));
   const hasResults = row.linkCount > 0;
@@ -42,17 +47,20 @@ function roleOf({ bytes, roleStart, roleEnd }: MessageRow): string {
   return String(parseOr(textOf(bytes.subarray(roleStart, roleEnd)), ''));
 }
 
-/** Also for a head. An erased message is no question in a window. */
+/** Works on a head too (a row without its texts). False for an erased message. */
 export function isQuestion(row: MessageRow): boolean {
   return row.roleKind === RoleKind.user && kindOfRow(row) === 'question';
 }
 
-/** Null for a row that was erased without a skeleton. */
+/** The kind of any row, erased or not. Null for a row that was erased without a skeleton. */
 export function knownKindOf(row: MessageRow, role?: string): Kind | null {
   return row.isErased === true ? (row.skeleton?.kind ?? null) : kindOfRow(row, role);
 }
 
-/** The skeleton of a row after an erasure, which may not be its first. `role`: as in `kindOfRow`. */
+/**
+ * The skeleton (kind, and perhaps author) that a row keeps after an erasure. The row may already be
+ * erased. `role`: as in `kindOfRow`.
+ */
 export function skeletonOf(
   row: MessageRow,
   keeps: Keeps | undefined,
@@ -64,7 +72,10 @@ export function skeletonOf(
   return { kind, author: keeps === 'author' && asks(kind, author) ? author : '' };
 }
 
-/** Whether such an erasure has still to replace the row. */
+/**
+ * Whether an erasure that keeps `keeps` must still rewrite the row: either the row has content, or
+ * its skeleton has an author that this erasure removes.
+ */
 export function needsErasing(row: MessageRow, keeps: Keeps | undefined): boolean {
   if (row.isErased !== true) return true;
   return keeps !== 'author' && (row.skeleton?.author ?? '') !== '';

@@ -1,4 +1,4 @@
-/** The rows of a context as the log in which src/messages/turns.ts finds the askers of a message. */
+/** Adapter from a context's rows to the `Log` in which src/messages/turns.ts finds askers. */
 import type { Entry, Log } from '../../../messages/turns.ts';
 import { knownKindOf } from './message-kinds.ts';
 import { decodeMessageRow, type MessageRow } from '../message.ts';
@@ -21,7 +21,7 @@ export class StoredLog implements Log {
     this.#removals = new Removals(source.rows, source.context);
   }
 
-  /** Null if the rows lack it. Those of `apply` lack all that only the archive has. */
+  /** Null if the row is absent. During apply, so is every message that only the archive has. */
   rowAt(seq: number): MessageRow | null {
     const { rows, context } = this.#source;
     return decodeMessageRow(rows.get('message', context, seq));
@@ -32,7 +32,10 @@ export class StoredLog implements Log {
     return row && this.entryOf(seq, row);
   }
 
-  /** The author is that of the first content, because an edit by 0.3.0 has its editor's name. */
+  /**
+   * Takes the author from the message's original content, because release 0.3.0 stored the editor
+   * as the author of an edited message.
+   */
   entryOf(seq: number, row: MessageRow): Entry | null {
     const { rows, context, ownership } = this.#source;
     const kind = knownKindOf(row);
@@ -42,7 +45,7 @@ export class StoredLog implements Log {
     return { seq, version: row.version, kind, author: personOf(first, ownership), carried };
   }
 
-  /** The people whom any of the message's contents names. */
+  /** The authors recorded in the message's present content and in all its contents before edits. */
   namesOf(seq: number, row: MessageRow): string[] {
     const { rows, context, ownership } = this.#source;
     const numbers = Array.from({ length: row.edit?.count ?? 0 }, (_, number) => number);
