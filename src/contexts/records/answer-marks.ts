@@ -1,5 +1,6 @@
 /**
- * Marks lead from an answer of a model to its context. A mark is an opaque digest.
+ * Index from marks to contexts. A mark is an opaque digest that identifies an answer of a model, so
+ * the gateway can find the conversation of a request from the answers in its history.
  *
  *   table    context   key      value
  *   mark     ''        a mark   the newest answers in the group that have it
@@ -21,7 +22,7 @@ const COUNT_KEY = 0;
 const FIRST_KEY = 1;
 
 const ANSWER = record({ context: STRING, seq: UINT });
-/** The last message of an answer. */
+/** Location of an answer: its context, and the seq of its last message. */
 interface Answer extends ValueOf<typeof ANSWER> {}
 
 /** Newest first. */
@@ -38,7 +39,7 @@ export interface MarkHit {
   readonly isLast: boolean;
 }
 
-/** The answers with these marks in the active contexts of one group; for each mark, newest first. */
+/** The answers with these marks in one group's active contexts; for each mark, newest first. */
 export function findMarks(rows: Rows, marks: readonly string[]): MarkHit[] {
   const hits: MarkHit[] = [];
   for (const mark of marks) {
@@ -51,7 +52,7 @@ export function findMarks(rows: Rows, marks: readonly string[]): MarkHit[] {
   return hits;
 }
 
-/** Stores the marks of a new answer, and deletes those of the answer whose place it takes. */
+/** Stores the marks of a new answer. If the ring is full, evicts its oldest answer's marks. */
 export function markWrites(rows: Rows, answer: Answer, given: readonly string[]): Write[] {
   const { context, seq } = answer;
   const marks = [...new Set(given)].slice(0, MARKS_PER_ANSWER_MAX);
@@ -107,7 +108,7 @@ function countOf(rows: Pick<Rows, 'get'>, context: string): number {
   return COUNT_ROW.decode(rows.get('marked', context, COUNT_KEY)) ?? 0;
 }
 
-/** The key of the marked answer that has `earlier` ones before it. */
+/** An answer's key in the table `marked`. `earlier`: the number of marked answers before it. */
 function keyOf(earlier: number): number {
   return earlier === 0 ? FIRST_KEY : FIRST_KEY + 1 + ((earlier - 1) % RING_ANSWERS);
 }

@@ -1,7 +1,7 @@
 /**
- * Branches: exchanges that another request has displaced at an application's URL. Their messages
- * are removed like those of any rewind, so no window or summary has them. `header.branches` lists
- * their seqs for the readers that still find them.
+ * Branches: exchanges that were displaced when an application sent a different continuation of the
+ * same history. Their messages are removed as by any rewind, so no window or summary has them.
+ * `header.branches` lists their seqs, so that readers can tell them from other removed messages.
  *
  *   request                       current        branches
  *   "Hi", "Hello", "Book it"      1 2 3 4
@@ -14,14 +14,19 @@
 import { minus, union, type SeqRanges } from '../../base/seq-ranges.ts';
 import type { ContextHeader } from './context-record.ts';
 
-/** Adjacent branches share a range. Beyond this number, the oldest are merely removed messages. */
+/**
+ * Limit of the seq ranges in `header.branches`; adjacent branches share a range. Beyond it the
+ * oldest ranges are dropped, and their messages become ordinary removed messages.
+ */
 const RANGES_MAX = 4096;
 
 export function withBranches(header: ContextHeader, seqs: SeqRanges): ContextHeader {
   return { ...header, branches: union(header.branches ?? [], seqs).slice(-2 * RANGES_MAX) };
 }
 
-/** A header that never had branches keeps its bytes. */
+/**
+ * Unlists `seqs`. Adds no empty list to a header without one, as that would change its encoding.
+ */
 export function withoutBranches(header: ContextHeader, seqs: SeqRanges): ContextHeader {
   if (header.branches === undefined) return header;
   return { ...header, branches: minus(header.branches, seqs) };

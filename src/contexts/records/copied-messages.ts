@@ -1,8 +1,10 @@
-/** Tells the messages that were copied from another context, so that statistics count each once. */
+/** Identifies messages copied from another context, so that statistics count each only once. */
 import type { ContextHeader } from './context-record.ts';
 import type { MessageRow } from './message.ts';
 
-/** Field of a message's metadata, with the value true: the gateway has stored it elsewhere before. */
+/**
+ * Metadata field that the gateway sets to true on a message that it has already stored elsewhere.
+ */
 export const COPY_FIELD = 'fastpaca_copy';
 
 export type ForkOrigin = Pick<ContextHeader, 'forkedFrom' | 'copiedSeq' | 'createdAt'>;
@@ -13,6 +15,7 @@ export function isForkedMessage(origin: ForkOrigin, seq: number, row: MessageRow
   if (forkedFrom === null) return false;
   if (row.edit !== undefined && row.edit.count > 0 && row.edit.stampMs >= createdAt) return false;
   if (copiedSeq !== undefined) return seq <= copiedSeq;
-  // Before FACTS_FORMAT. The source's seq is only a bound, because a fork leaves out removed messages.
+  // Forks made before FACTS_FORMAT have no `copiedSeq`. The source's seq is only an upper bound,
+  // because a fork leaves out removed messages, so the time of writing is checked too.
   return seq <= forkedFrom.seq && row.writtenMs <= createdAt;
 }

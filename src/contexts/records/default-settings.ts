@@ -2,7 +2,11 @@
 import type { Policy } from './budget.ts';
 import type { ContextConfig } from './context-record.ts';
 
-/** From LIFE_FORMAT on, a new context has the highest `limit` instead, so its budget decides. */
+/**
+ * From LIFE_FORMAT on, a new context gets POLICY_LIMIT_MAX as its `limit`, so that only its token
+ * budget causes cuts. It keeps the 400 only if it has both the default budget and the default
+ * strategy (src/ingest/settings.ts).
+ */
 export const DEFAULT_POLICY: Policy = {
   strategy: 'last_n',
   limit: 400,

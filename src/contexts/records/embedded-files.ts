@@ -1,13 +1,16 @@
 /**
- * Recognises files in JSON of unknown layout, such as a generated picture. They count as files, so
- * a window must not send them as text.
+ * Recognises base64 files, such as a generated picture, inside JSON of unknown layout. Each is
+ * counted as FILE_TOKENS, so a window must not send it as text, which would cost far more.
  */
 
 /** Counted tokens of a file: about a 1024x1024 image with today's models. */
 export const FILE_TOKENS = 1000;
-/** Shorter base64 counts less than FILE_TOKENS as text. */
+/** Shorter base64 is treated as text, because as text it counts fewer than FILE_TOKENS. */
 export const FILE_CHARS_MIN = 1500;
-/** Members of a part that a model wrote. It reads them again as text. */
+/**
+ * Members of a part that hold a tool call's arguments. The model wrote them and reads them again as
+ * text, so base64 in them is not treated as a file.
+ */
 export const INPUT_MEMBERS: ReadonlySet<string> = new Set([
   'input',
   'rawInput',
@@ -15,7 +18,10 @@ export const INPUT_MEMBERS: ReadonlySet<string> = new Set([
   'arguments',
 ]);
 
-/** PNG, JPEG, GIF, WebP and WAV, PDF, MP3, Ogg, ZIP, MP4. Other base64 may be encrypted text. */
+/**
+ * Base64 of the magic bytes of PNG, JPEG, GIF, WebP and WAV, PDF, MP3, Ogg, ZIP and MP4. Other
+ * base64 is not taken for a file, because it may be encrypted text.
+ */
 const SIGNATURES = 'iVBORw0KGgo|/9j/|R0lGOD|UklGR|JVBERi|SUQz|T2dnUw|UEsDB|AAAA[\\w+/]{2}Z0eX';
 const FILE = new RegExp(
   `(?:data:[\\w.+/;=-]{0,128};base64,|(?<![\\w+/-])(?:${SIGNATURES}))[\\w+/-]*={0,2}`,

@@ -1,4 +1,4 @@
-/** A context's erasures of messages: pending ones in the table `purging`, and complete ones in `erased`. */
+/** A context's erasures of messages: pending in the table `purging`, complete in `erased`. */
 import {
   ASCENDING,
   list,
@@ -13,17 +13,23 @@ import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 const RANGE = record({
-  /** Of the context after the command that asked for it. */
+  /** The context's version after the command that requested the erasure. */
   version: UINT,
   /** Messages from `fromSeq` up to, not including, `endSeq`. */
   fromSeq: UINT,
   endSeq: UINT,
-  /** Replacements of compactions from this version on: they may summarise the messages. 0: also keys and open drafts. */
+  /**
+   * The replacements of compactions from this version on are erased too, because they may summarise
+   * the messages. 0 marks a `clear`, which also erases idempotency keys, calls and open drafts.
+   */
   sinceVersion: UINT,
 });
 /** `person`: the hash of the person whose erasure waits for this one. Needs POSITION_FORMAT. */
 const PERSONS_RANGE = withOptional(RANGE, 'person', UINT);
-/** The skeleton of erased messages (commands/people/skeletons.ts). `author` includes the kind. */
+/**
+ * The skeleton that an erased message keeps (commands/people/skeletons.ts): only its kind, or with
+ * 'author' both its kind and its author.
+ */
 export const KEEPS = oneOf('kind', 'author');
 export type Keeps = ValueOf<typeof KEEPS>;
 /** `keeps`: needs TURN_FORMAT. */
@@ -31,7 +37,7 @@ const ERASURE = withOptional(PERSONS_RANGE, 'keeps', KEEPS, 1);
 export interface ErasedRange extends ValueOf<typeof ERASURE> {}
 export const { encode: encodeErasures, decode: decodeErasures } = row(list(ERASURE));
 
-/** Erasures of one context that are under way; further ones are refused. */
+/** Limit of pending erasures per context. Further ones are refused. */
 export const ERASURES_MAX = 1000;
 
 /** The context's erasures that are under way. */
@@ -39,7 +45,7 @@ export function erasuresOf(rows: Rows, context: string): readonly ErasedRange[] 
   return decodeErasures(rows.get('purging', context, '')) ?? [];
 }
 
-/** What a message keeps once the erasures under way are done. Undefined if none of them says. */
+/** The skeleton that a message keeps after its pending erasures; undefined if they name none. */
 export function pendingKeeps(pending: readonly ErasedRange[], seq: number): Keeps | undefined {
   const covering = pending.filter(({ fromSeq, endSeq }) => fromSeq <= seq && seq < endSeq);
   return covering.some(({ keeps }) => keeps === 'kind') ? 'kind' : covering[0]?.keeps;
@@ -48,8 +54,8 @@ export function pendingKeeps(pending: readonly ErasedRange[], seq: number): Keep
 const ERASED = row(ASCENDING);
 
 /**
- * The messages that are erased, or being erased. The nodes have no row of a trimmed one, and need
- * this to erase it again in an archive that went back.
+ * The messages that are erased, or being erased. A trimmed message has no row on the nodes, so only
+ * this list tells that it must be erased again if Postgres loses the erasure, as in a failover.
  */
 export function erasedSeqs(rows: Rows, context: string): SeqRanges {
   const header = rows.header(context);
@@ -61,7 +67,7 @@ export function erasedSeqs(rows: Rows, context: string): SeqRanges {
   return seqs;
 }
 
-/** Needs POSITION_FORMAT. */
+/** Stores the seqs of complete erasures, or deletes the row for null. Needs POSITION_FORMAT. */
 export function erasedWrite(context: string, seqs: SeqRanges | null): Write {
   return { table: 'erased', context, key: '', value: seqs && ERASED.encode(seqs) };
 }

@@ -15,14 +15,17 @@ export const TURN_FORMAT = 11;
 const FIRST_FORMAT = {
   /** A window keeps its floor, and is refilled (window/floor.ts, window/refill.ts). */
   windowFloor: FLOOR_FORMAT,
-  /** A `put` for the revision 0 may create its context. */
+  /** A conditional `put` that expects revision 0 may create its context. */
   putIfAbsent: FLOOR_FORMAT,
   /** A purge leaves fingerprints of the metadata, by which a repeated erasure finds it. */
   purgeFingerprints: FLOOR_FORMAT,
 
-  /** Work for an earlier life of an id is refused, and a later life reuses no version. */
+  /** When a purged id is reused, commands for the old context fail, and no version repeats. */
   separateLives: LIFE_FORMAT,
-  /** A write is judged before its files are stored. */
+  /**
+   * Even a context's first write with files is checked for missing attachments. So the write can be
+   * proposed first, and its files stored only if nothing else refuses it.
+   */
   writeBeforeFiles: LIFE_FORMAT,
   /** A change of only a message's metadata leaves window, summary and claim alone. */
   metadataEdits: LIFE_FORMAT,
@@ -34,40 +37,45 @@ const FIRST_FORMAT = {
   sharedCallIds: LIFE_FORMAT,
   /** A new draft evicts the oldest ended one, instead of being refused. */
   draftEviction: LIFE_FORMAT,
-  /** A cost without a model gets that of the context's present settings. */
+  /** A call for which no model is known is recorded with the context's present model. */
   presentModelInCosts: LIFE_FORMAT,
   /** The purge of an unfinished fork or restore removes it from the index. */
   unindexUnfinished: LIFE_FORMAT,
 
   /** The costs of a purged context move to the ledger (calls/ledger.ts). */
   ledger: CALL_FORMAT,
-  /** A former content shares unchanged parts with an earlier one (past-messages.ts). */
+  /**
+   * An edited message's old content shares unchanged parts with an older one (past-messages.ts).
+   */
   sharedFormerParts: CALL_FORMAT,
-  /** An erasure also takes the compactions that may quote it (commands/erase-replacements.ts). */
+  /** An erasure deletes compactions that may quote the message (commands/erase-replacements.ts). */
   erasedCompactions: CALL_FORMAT,
 
   /** Each application has a ledger of its own. */
   appLedgers: FACTS_FORMAT,
   /** The window of a gateway's turn keeps its tasks (window/first-messages.ts). */
   keptTasks: FACTS_FORMAT,
-  /** A purged context keeps its age, and an expired one is cleaned later (retention.ts). */
+  /**
+   * A purged header keeps the time of the last update, and the cleanup of an expired context is
+   * deferred (retention.ts).
+   */
   stagedRetention: FACTS_FORMAT,
-  /** The settings tell that somebody has chosen the default budget. */
+  /** The settings record that a client chose the default budget, so the gateway keeps it. */
   chosenDefaultBudget: FACTS_FORMAT,
   /** A restored header keeps its branches and its other fields of this format. */
   restoredBranches: FACTS_FORMAT,
 
-  /** Tasks leave a window in their order (window/tasks.ts). */
+  /** Tasks leave a window oldest first (window/tasks.ts). */
   taskOrder: POSITION_FORMAT,
   /** The settings have an owner (people/ownership.ts). */
   ownership: POSITION_FORMAT,
   /** A complete erasure stays listed, so that it can be repeated in the archive (erasures.ts). */
   listedErasures: POSITION_FORMAT,
-  /** An erasure spares the marks of earlier answers (answer-marks.ts). */
+  /** An erasure keeps the marks of answers before the first erased message (answer-marks.ts). */
   sparedMarks: POSITION_FORMAT,
-  /** A purged context keeps the first of its family. */
+  /** A purged header keeps the id of its family's root, so that the family can still be erased. */
   purgedFamily: POSITION_FORMAT,
-  /** A cold context is deleted without its cold copy. */
+  /** A cold context is tombstoned without fetching its image from the archive. */
   coldDelete: POSITION_FORMAT,
   /** The header has the Raft index of its last change (commands/feed-events.ts). */
   changeIndex: POSITION_FORMAT,
@@ -76,46 +84,63 @@ const FIRST_FORMAT = {
 
   /** The owner is decided by commands/people/owner.ts, and is no longer the first speaker. */
   roomOwners: ROOM_FORMAT,
-  /** An author's row says where else her words may be (people/authors.ts). */
+  /** An author's row records where else that person's words may be (people/authors.ts). */
   authorTraces: ROOM_FORMAT,
-  /** An edit leaves a message its author's. */
+  /** An edited message keeps its original author, whoever edits it. */
   editsKeepAuthors: ROOM_FORMAT,
-  /** The people who lose a context are noted for their feeds (people/departures.ts). */
+  /**
+   * People who lose their share in a context are recorded for their feeds (people/departures.ts).
+   */
   departures: ROOM_FORMAT,
   /** The record of a call tells who made it (people/callers.ts). */
   callers: ROOM_FORMAT,
-  /** A change of its question ends a draft (commands/withdrawn-questions.ts). */
+  /** A draft ends when the question that it answers changes (commands/withdrawn-questions.ts). */
   withdrawnQuestions: ROOM_FORMAT,
-  /** A change of settings that leaves no more room causes no refill (window/refill.ts). */
+  /** Changed settings cause a refill only if they give the window more space (window/refill.ts). */
   refillOnlyWithRoom: ROOM_FORMAT,
 
-  /** A tool result with text is no question (src/messages/turns.ts). */
+  /** A user's message with both tool results and text is not a question (src/messages/turns.ts). */
   remarks: TURN_FORMAT,
   /** Messages are the same if their JSON values are (src/messages/turns.ts). */
   sameAsJson: TURN_FORMAT,
   /** Every message that is stored again keeps its author (commands/people/original-authors.ts). */
   allCopiesKeepAuthors: TURN_FORMAT,
-  /** A nameless draft belongs to all its askers (commands/people/unfinished-answers.ts). */
+  /**
+   * A draft without an author belongs to everyone whose question it answers
+   * (commands/people/unfinished-answers.ts).
+   */
   draftsOfAllAskers: TURN_FORMAT,
-  /** A nameless answer that is stored elsewhere keeps its askers (commands/people/moved-answers.ts). */
+  /**
+   * An answer without an author that is copied or stored late still belongs to the people who asked
+   * for it (commands/people/moved-answers.ts).
+   */
   carriedAskers: TURN_FORMAT,
-  /** A step of her erasure also takes the answers that came after its read (erase-person.ts). */
+  /**
+   * A step of a person's erasure also erases the answers to that person that were stored after the
+   * proposer read the log (commands/people/erase-person.ts).
+   */
   erasureOfUnread: TURN_FORMAT,
-  /** Another person's Idempotency-Key is a conflict (commands/people/keys-of-others.ts). */
+  /** Reusing another person's Idempotency-Key is a conflict (commands/people/keys-of-others.ts). */
   keysOfOnePerson: TURN_FORMAT,
   /** An erased message keeps its kind, and a question its author (commands/people/skeletons.ts). */
   skeletons: TURN_FORMAT,
-  /** A turn checks the revision without a `put`, and also its checksum key (commands/calls.ts). */
+  /**
+   * A gateway turn is refused if the settings' revision or the checksum key that it was planned
+   * with is outdated. It runs no empty `put` for that check (commands/calls.ts).
+   */
   checkedPlans: TURN_FORMAT,
   /** The open draft of a turn is stored in the list of drafts (draft-rows.ts). */
   turnDraftInList: TURN_FORMAT,
-  /** The end of a call takes the window of its report before it stores the answer (commands/calls.ts). */
+  /**
+   * The command that ends a call captures the window for the usage report before it stores the
+   * answer, so that the window need not be rebuilt from rows (commands/calls.ts).
+   */
   reportOfPresentWindow: TURN_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;
 
-/** `format`: that of the encoded command. */
+/** Whether the rule applies to a command that was encoded in `format`. */
 export function hasRule(format: number, rule: Rule): boolean {
   return format >= FIRST_FORMAT[rule];
 }

@@ -1,4 +1,6 @@
-/** Stored forms of contexts: rows, commands and their codecs. The archiver knows only these. */
+/**
+ * Stored forms of contexts: rows, commands and codecs. The archiver uses no other context module.
+ */
 export { findMarks, markedAnswers, type MarkHit } from './answer-marks.ts';
 export * from './calls/app-link.ts';
 export { MessageHeads } from './apply-caches.ts';

@@ -1,8 +1,9 @@
 /**
  * Large texts: JSON values that are stored in attachments, so that their message fits the size
- * limit. The row has a stand-in, the JSON string `"\u0001SHA:OFFSET:BYTES"`, for those bytes of that
- * attachment. The references to the files inside the value follow in the same string, so erasures
- * and forks find all attachments of a message in its row. Clients never see a stand-in.
+ * limit. In place of the value, the row has a stand-in: the JSON string `"\u0001SHA:OFFSET:BYTES"`,
+ * which names a byte range of an attachment. The references to the files inside the value follow in
+ * the same string, so erasures and forks find all attachments of a message in its row. Clients
+ * never see a stand-in.
  */
 import { findReferences, PIECE_BYTES, pieceKey, referenceText } from './attachments.ts';
 import { readUtf8 } from '../../base/codec.ts';
@@ -24,7 +25,7 @@ export interface TextLocation {
 /** The span is that of the stand-in, quotes included. */
 export interface LargeText extends Span, TextLocation {}
 
-/** Other JSON text for a span. */
+/** Replacement of a span of JSON text by `json`. */
 export interface Splice extends Span {
   readonly json: Uint8Array;
 }
@@ -34,7 +35,10 @@ export function standInFor(value: Uint8Array, { sha, offset, bytes }: TextLocati
   return `"${referenceText(sha)}:${offset}:${bytes}${[...files].join('')}"`;
 }
 
-/** Stand-ins in stored JSON text, in order. The reference to a file never begins a string. */
+/**
+ * Finds the stand-ins in stored JSON text, in order. A stand-in begins its JSON string, which a
+ * reference to a file never does.
+ */
 export function findLargeTexts(json: Uint8Array): LargeText[] {
   return findReferences(json).flatMap(({ start, end, sha }) => {
     if (json[start - 1] !== QUOTE) return [];
@@ -52,7 +56,7 @@ export function wholeBytes(json: Uint8Array, { start, end }: Span): number {
   return texts.reduce((sum, text) => sum + text.bytes - (text.end - text.start), end - start);
 }
 
-/** The pieces that hold a location, each with its span of the piece. */
+/** The attachment pieces that hold a text, each with the text's byte range within that piece. */
 export function piecesOf({ offset, bytes }: TextLocation): (Span & { readonly piece: number })[] {
   const pieces = [];
   for (let at = offset; at < offset + bytes;) {
@@ -64,14 +68,14 @@ export function piecesOf({ offset, bytes }: TextLocation): (Span & { readonly pi
   return pieces;
 }
 
-/** Reader of the large texts of one context. Its methods throw what reading rows throws. */
+/** Reader of the large texts of one context. Errors from reading rows propagate to the caller. */
 export class LargeTexts {
   /** Bytes of text that were read. */
   bytesRead = 0;
   readonly #rows: Pick<Rows, 'get' | 'header'>;
   #mayHaveAny: boolean | undefined;
   readonly #context: string;
-  /** Small values share a piece. */
+  /** Cache of the piece read last, because several small texts often lie in the same piece. */
   #last: { readonly key: string; readonly content: Uint8Array | undefined } | null = null;
 
   constructor(rows: Pick<Rows, 'get' | 'header'>, context: string) {
@@ -113,7 +117,7 @@ export class LargeTexts {
     );
   }
 
-  /** The row with the large texts of its parts in place, as far as they are wanted. */
+  /** The row with the stand-ins in its parts replaced by their texts, where `isWanted` says so. */
   inlineParts(row: MessageRow, isWanted: (text: LargeText) => boolean): MessageRow {
     if (this.#isEmpty) return row;
     const partsText = row.bytes.subarray(row.partsStart, row.partsEnd);
@@ -144,7 +148,7 @@ export function spliced(json: Uint8Array, splices: readonly Splice[]): Uint8Arra
   return result;
 }
 
-/** The message with other values inside its parts. Spans are relative to `partsText`. */
+/** Applies splices to a message's parts, and shifts their offsets. Spans are within `partsText`. */
 export function splicedParts(message: NewMessage, splices: readonly Splice[]): NewMessage {
   let next = 0;
   let shift = 0;

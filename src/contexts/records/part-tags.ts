@@ -1,14 +1,23 @@
 /**
- * Tags that a fork puts on copied parts, because the copy lacks the history of its source. They follow the part's kind in the
- * row's part table, which clients never see. Apply compares only the start of a kind, so tags need no new format.
+ * Tags on the parts that a fork copies (src/providers/fork-tags.ts). They record facts that
+ * rendering otherwise derives from the context's history, which the copy lacks.
+ *
+ * Tags are appended to the part's kind in the row's part table, which clients never see. Apply
+ * compares only the start of a kind, so tags need no new command format.
  */
 import { encodeMessageRow, KIND_UNITS_MAX, messageOf, rowLinks } from './message.ts';
 import type { MessageRow } from './message.ts';
 
 export interface PartTags {
-  /** Version of the copy whose window this signed part was written under; -1 for none; null without this tag. */
+  /**
+   * For a signed thinking block: the version of the fork whose window equals the prompt under which
+   * the block was signed. -1 if no version does; null if the part lacks this tag.
+   */
   readonly prompt: number | null;
-  /** Names the copy that `prompt` is about: an earlier release hands tags on to further copies. */
+  /**
+   * The fork to which `prompt` refers. An earlier release copies tags unchanged into a fork of that
+   * fork, where `prompt` must be ignored.
+   */
   readonly copy: string;
   /** The message before this part was removed from the source. */
   readonly followsGap: boolean;
@@ -28,7 +37,7 @@ export function tagsOf(kind: string): PartTags {
   return { prompt: prompt === '' ? null : Number(prompt), copy, followsGap: gap === '1' };
 }
 
-/** The row with other tags; the same bytes if none changes. */
+/** Encodes the row with the tags that `tagsAt` returns. Returns `row.bytes` if no part has any. */
 export function tagged(
   row: MessageRow,
   tagsAt: (index: number, before: PartTags) => PartTags,

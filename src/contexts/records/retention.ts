@@ -6,23 +6,27 @@
  *   purge ──► purging ◄─────────────────────┘      │
  *                └─────────────────────────────────┘
  *
- *   purging     somebody waits: rows, archive and files are cleaned at once (src/jobs/erasure.ts)
+ *   purging     a client waits, so rows, archive and files are cleaned now (src/jobs/erasure.ts)
  *   expired     its rows and the archive's are being deleted (src/jobs/expired-rows.ts)
- *   uncleaned   files may still have its bytes (src/jobs/sweeper.ts)
- *   reserved    only an id that the store chose; any other keeps its header for ever
+ *   uncleaned   the storage engine's files may still hold its bytes (src/jobs/sweeper.ts)
+ *   reserved    only its header is left, until RESERVED_MS has passed. This stage is for ids that
+ *               the store generated; an id that a client chose keeps its header for ever
  */
 import { row, UINT } from '../../base/codec.ts';
 import type { ListedHeader } from './context-record.ts';
 import { listDrafts } from './draft-rows.ts';
 import type { Rows, Write } from './tables.ts';
 
-/** In the order of the stages. Their rows are those of `purging`. */
+/** The tables of deferred cleanup, in stage order. Their rows have the format of `purging`. */
 export const DEFERRED_TABLES = ['expired', 'uncleaned'] as const;
 
 /**
- * A purged header refuses retries, and its row in the archive refuses late flushes. This outlasts
- * both. It counts from `purge_done`, for which every node that had the context has answered. It is
- * also the life of a cursor of the feed, which reports a purge by that header.
+ * How long the header of a purged context is kept. The header refuses retried writes, and its row
+ * in the archive refuses late flushes, so this must outlast both. The time counts from
+ * `purge_done`, when every node that had the context has confirmed the purge.
+ *
+ * Cursors of the change feed expire after the same time, because the feed needs the header to
+ * report the purge.
  */
 export const RESERVED_MS = 2 * 86_400_000;
 const RESERVED_UNTIL = row(UINT);
@@ -37,7 +41,7 @@ export function hasReservationEnded(reserved: Uint8Array | undefined, nowMs: num
   return until !== null && until <= nowMs;
 }
 
-/** Whether a purge by age takes the context. An answer that is being written counts as a write. */
+/** Whether a purge of contexts idle since `timeMs` applies. An open draft counts as activity. */
 export function isIdleBefore(
   rows: Pick<Rows, 'get'>,
   context: string,
@@ -47,7 +51,10 @@ export function isIdleBefore(
   return header.updatedAt < timeMs && listDrafts(rows, context).open.length === 0;
 }
 
-/** The last `updatedAt` of a purged context while it was readable; 0 before FACTS_FORMAT. */
+/**
+ * The `updatedAt` that a purged context had before its purge, which stores it in `lastMessageAt`. 0
+ * for a purge before FACTS_FORMAT.
+ */
 export function updatedBeforePurge(header: ListedHeader): number {
   return header.lastMessageAt ?? 0;
 }

@@ -1,15 +1,16 @@
 /**
- * Stored forms of a context's summary: one message that stands for the log up to a point.
+ * Stored forms of a context's summary: one message that replaces the log up to a point.
  *
- * It is written in pieces, each from the text before and the next messages. The newest text waits
- * in the table `summary`, where no window shows it. When it enters the window, it becomes a row of
- * the table `replacement`, which the window's history keeps until an erasure.
+ * A summary is written in pieces: each piece extends the previous summary text by the next
+ * messages. The newest text waits in the table `summary`, where no window shows it. When it enters
+ * the window, it becomes a row of the table `replacement`, which the window's history keeps until
+ * an erasure.
  */
 import { BOOL, nullable, record, row, STRING, UINT } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import { NEW_MESSAGE, REPLACEMENT_SPAN, replacementKey } from './message.ts';
 
-/** A point in the log: before this character of the text of this part. */
+/** A position in the log: before character `offset` of the text of part `part` of message `seq`. */
 export const LOG_POINT = record({ seq: UINT, part: UINT, offset: UINT });
 export interface LogPoint extends ValueOf<typeof LOG_POINT> {}
 
@@ -25,16 +26,19 @@ export function isBefore(a: LogPoint, b: LogPoint): boolean {
 export const SHOWN_SUMMARY = record({ version: UINT, tokens: UINT, end: LOG_POINT });
 export interface ShownSummary extends ValueOf<typeof SHOWN_SUMMARY> {}
 
-/** Key in the table `replacement`. No compaction has a message at this position. */
+/** The summary's key in the table `replacement`: the last position, which no compaction uses. */
 export function summaryKey({ version }: Pick<ShownSummary, 'version'>): number {
   return replacementKey(version, REPLACEMENT_SPAN - 1);
 }
 
-/** A header has it for good, from the policy `summary` or from its first piece on. */
+/**
+ * The header's field `summary`. It is added once the policy is `summary` or the first piece is
+ * stored, and is never removed.
+ */
 export const SUMMARY_STATE = record({
   /** Messages have left the window that its summary does not cover. */
   isBehind: BOOL,
-  /** The text that waits. `isReady`: it needs no further piece. */
+  /** The summary that waits to enter the window. `isReady`: it needs no further piece. */
   next: nullable(record({ end: LOG_POINT, isReady: BOOL })),
 });
 export const NEXT_SUMMARY_ROW = row(NEW_MESSAGE);
@@ -44,12 +48,15 @@ export const SUMMARY_SETTINGS = record({ instructions: STRING, tokens: UINT });
 
 /** Fields of the `summarise` command. */
 export const SUMMARISE_COMMAND = record({
-  /** Of the context when the piece was read. */
+  /** The context's version when the messages of this piece were read. */
   version: UINT,
   from: LOG_POINT,
   to: LOG_POINT,
   isLast: BOOL,
-  /** The summary of all before `to`. Null for a piece without messages: the waiting text is ready. */
+  /**
+   * The summary of the log before `to`. Null if the piece has no new messages, and only declares
+   * the waiting summary ready.
+   */
   message: nullable(NEW_MESSAGE),
 });
 export type PieceRange = Omit<ValueOf<typeof SUMMARISE_COMMAND>, 'message'>;

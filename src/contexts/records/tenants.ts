@@ -6,12 +6,12 @@
 
 const DELIMITER = '\x1f';
 
-/** Also for prefixes of ids, and for metadata terms. `tenant` '': none. */
+/** Prefixes an id, an id prefix or a metadata term with its tenant. `tenant` '' means none. */
 export function storedId(tenant: string, id: string): string {
   return tenant === '' ? id : `${DELIMITER}${tenant}${DELIMITER}${id}`;
 }
 
-/** '': none. */
+/** The tenant of a stored id; '' if it has none. */
 export function tenantOf(stored: string): string {
   return stored.startsWith(DELIMITER) ? stored.slice(1, stored.indexOf(DELIMITER, 1)) : '';
 }
@@ -21,7 +21,7 @@ export function plainId(stored: string): string {
   return stored.startsWith(DELIMITER) ? stored.slice(stored.indexOf(DELIMITER, 1) + 1) : stored;
 }
 
-/** The id as JSON text, for answers and their error messages. */
+/** The client's form of the id as a JSON string, for HTTP responses and error messages. */
 export function quotedId(stored: string): string {
   return JSON.stringify(plainId(stored));
 }
