@@ -1,24 +1,31 @@
 /**
- * Finds a person's messages in a context that others share, removed ones too: those that she has
- * written, and the nameless ones of which she is an asker. src/messages/turns.ts has the rules.
+ * Finds a person's messages in a shared context, including removed ones: the messages that the
+ * person wrote, and those without an author that answer the person's questions.
+ * src/messages/turns.ts has the rules.
  */
 import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import { Turns, type Entry, type KnownTurn, type Log, type Turn } from '../../messages/turns.ts';
 import type { MessageRow } from '../records/message.ts';
 import { StoredLog, type LogSource } from '../records/turns/stored-log.ts';
 
-/** Messages of one read. */
+/** Messages scanned per page. */
 const PAGE = 256;
-/** The two names in the turn of a cursor, which so stays small in a room of any size. */
+/**
+ * Labels that replace people's names during a scan: SOUGHT for the person searched for, OTHER for
+ * everyone else. The cursor lists a turn's askers, so this keeps it small in a room of any size.
+ */
 const SOUGHT = 'sought';
 const OTHER = 'other';
 
 export interface AuthoredCursor {
   readonly seq: number;
   readonly known?: KnownTurn | undefined;
-  /** She is among those who asked last. A node of 0.4.0 reads the next page by these two. */
+  /**
+   * The person is among the latest askers. A node of release 0.4.0 does not know `known`, and
+   * resumes the scan from this field and `isAnswered`.
+   */
   readonly hasAsked?: boolean;
-  /** An answer has followed their questions. */
+  /** An answer has followed the latest questions. */
   readonly isAnswered?: boolean;
 }
 
@@ -34,15 +41,18 @@ interface Source extends LogSource {
 }
 
 export interface AuthoredPage {
-  /** Her messages, and those of `unsure`. Nodes of 0.3.0 erase both. */
+  /** The person's messages, plus those in `unsure`. Nodes of release 0.3.0 erase all of them. */
   readonly seqs: SeqRanges;
-  /** These stay, and may have her words: others' messages with her edit, and those in doubt. */
+  /**
+   * Messages that an erasure leaves, although they may contain the person's words: others' messages
+   * that the person has edited, and messages whose owner is uncertain.
+   */
   readonly unsure: SeqRanges;
-  /** Her erased questions, which still have her id. */
+  /** The person's questions that are already erased, but whose skeletons still name the person. */
   readonly erased: SeqRanges;
-  /** Some messages that are not hers name nobody, and are no answers to a named person. */
+  /** Some message that is not the person's has no author, and does not answer a named person. */
   readonly hasNameless: boolean;
-  /** Some messages that are not hers name nobody, and are no system prompts. */
+  /** Some message that is not the person's has no author, and is not a system message. */
   readonly hasPosts: boolean;
   readonly next: AuthoredCursor | null;
 }
@@ -54,7 +64,7 @@ export function authoredPage(source: Source, { person, from }: AuthoredQuery): A
   return new Scan(source, from, (author) => author === person).page();
 }
 
-/** The same for all other people together. */
+/** Like `authoredPage`, but finds the messages of everyone except `person`. */
 export function othersPage(source: Source, { person, from }: AuthoredQuery): AuthoredPage {
   return new Scan(source, from, (author) => author !== '' && author !== person).page();
 }
@@ -63,7 +73,7 @@ class Scan {
   readonly #source: Source;
   readonly #matches: Match;
   readonly #stored: StoredLog;
-  /** Of the stored log with SOUGHT or OTHER for each name. */
+  /** The turns of the stored log, with each name replaced by SOUGHT or OTHER. */
   readonly #turns: Turns;
   #cursor: AuthoredCursor;
   readonly #found = {
@@ -149,7 +159,10 @@ class Scan {
     return turn.hasUnknown || turn.doubtful.includes(SOUGHT) ? 'unsure' : 'not hers';
   }
 
-  /** An unknown question is hers if nobody else has ever asked in the context. */
+  /**
+   * Whether the person asked in this turn. A question whose author is unknown counts as the
+   * person's if nobody else has ever asked in the context.
+   */
   #isAsker({ askers, hasUnknown }: Turn): boolean {
     const { asker: onlyAsker = '' } = this.#source.ownership;
     return askers.includes(SOUGHT) || (hasUnknown && this.#matches(onlyAsker));
@@ -162,7 +175,11 @@ class Scan {
   }
 }
 
-/** Whatever a draft has stored is its answer, so any message that carries askers is theirs. */
+/**
+ * Whether the message belongs to the askers of its turn, because it has no author. Questions and
+ * system messages do not, unless they carry askers: anything that a draft stored is an answer,
+ * whatever its role.
+ */
 function needsAskers({ kind, author, carried }: Entry): boolean {
   if (author !== '') return false;
   return carried !== undefined || (kind !== 'question' && kind !== 'prompt');

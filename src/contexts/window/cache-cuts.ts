@@ -21,19 +21,25 @@ import { PartRole, RoleKind, type NewMessage } from '../records/message.ts';
 import { tokensOf } from './shrink-results.ts';
 import type { UnitSet } from './unit-set.ts';
 
-/** Above it both sums are halved, so that their ratio follows the conversation. */
+/**
+ * Above this many calls, `pace.calls` and `pace.tokens` are both halved, so that their ratio
+ * (tokens per call) follows the recent part of the conversation.
+ */
 const CALLS_MAX = 64;
-/** Anthropic's cache for marks of one hour. */
+/** Write price (a multiple of the input price) and lifetime of Anthropic's one-hour cache. */
 export const HOUR_CACHE = { write: 2, ttlSeconds: HOUR_SECONDS };
 
-/** Whether marks for one hour outlive the cache that the policy assumes. */
+/**
+ * Whether one-hour cache breakpoints override the policy's cache: only if that cache is shorter
+ * lived, and is Anthropic's preset or the client's own numbers.
+ */
 function followsHourMarks({ policy }: Limits): boolean {
   const prices = policy.savings?.cache;
   if (prices == null || prices.ttlSeconds >= HOUR_CACHE.ttlSeconds) return false;
   return prices.name === '' || prices.name === 'anthropic';
 }
 
-/** The policy's cache, with the lifetime of the marks that the application sends. */
+/** The policy's cache prices, adjusted if the application sends one-hour cache breakpoints. */
 export function pricesOf(limits: Limits, rules: Rules | undefined): CachePrices | null {
   const prices = limits.policy.savings?.cache ?? null;
   if (prices === null || rules?.hasHourMarks !== true || !followsHourMarks(limits)) return prices;
@@ -44,7 +50,7 @@ export interface EarlyCut {
   readonly kind: 'cache_cost' | 'cache_expired';
   readonly prices: CachePrices;
   readonly pace: Pace;
-  /** Counted tokens that no prompt has held yet. They cost the write price with or without a cut. */
+  /** Counted tokens not yet sent in any prompt. They cost the write price with or without a cut. */
   readonly unsent: number;
 }
 
@@ -59,7 +65,7 @@ interface CutSizes {
 interface Growth {
   readonly messages: readonly NewMessage[];
   readonly stampMs: number;
-  /** Time of the message before them; null if it is an answer. */
+  /** Time of the message before `messages`; null if that message is an answer. */
   readonly askedAt: () => number | null;
   /** Counted tokens of the window before and after the messages. */
   readonly tokensBefore: number;
@@ -78,7 +84,7 @@ export function paceAfter(
   const before: Pace = header.pace ?? { calledAt: stampMs, calls: 0, tokens: 0, pinnedTokens: 0 };
   const answers = messages.filter(beginsAnswer).length;
   const asks = messages.some((one) => !isAnswer(one));
-  // An answer shows that the cache was just written, however long the pause before it was.
+  // An appended answer proves that a call has just renewed the cache, however long the pause was.
   const isExpired = asks && answers === 0 && stampMs - before.calledAt > prices.ttlSeconds * 1000;
   const divisor = before.calls > CALLS_MAX ? 2 : 1;
   const added = tokens - tokensBefore;
@@ -98,22 +104,27 @@ export function paceAfter(
   const cut: EarlyCut = { kind: isExpired ? 'cache_expired' : 'cache_cost', prices, pace, unsent };
   const target = cutTarget(limits, header).tokens;
   const best = { target, pinned: pace.pinnedTokens, kept: target, dropped: tokens - target };
-  // No call follows an answer alone, and the next append can cut more for the same price.
+  // No model call follows an append of only answers, so the cut can wait for the next append, which
+  // can drop more for the same price.
   return { pace, cut: asks && pays(cut, best) ? cut : null };
 }
 
-/** A lifetime counts from the start of a request, which follows the message that asks. */
+/**
+ * Estimates when the call that produced the appended answer began, because the cache's lifetime
+ * counts from then. The estimate is the time of the message before the answer.
+ */
 function startOfCall({ messages, stampMs, askedAt }: Growth, { ttlSeconds }: CachePrices): number {
-  // An answer with results of its own has made later requests.
+  // An answer that holds its own tool results took several calls, and the last one began later.
   const isOneCall = !messages[0]?.parts.some(({ role }) => role === PartRole.both);
   const start = isAnswer(messages[0]) && isOneCall ? askedAt() : null;
-  // After a longer wait the application called late.
+  // If the question is older than the cache's lifetime, assume that the application called late.
   return start !== null && stampMs - start <= ttlSeconds * 1000 ? start : stampMs;
 }
 
 /**
- * Drops the oldest units while at least `target` tokens stay. An early cut drops none unless that
- * pays: whole units may free less than the sums promised.
+ * Drops the oldest units as long as at least `target` tokens stay. An early cut is priced again
+ * first, and skipped if it does not pay: units leave whole, so they may free fewer tokens than
+ * `paceAfter` estimated.
  */
 export function dropAbove(units: UnitSet, target: number, early: EarlyCut | null): void {
   const surplus = units.surplus(target);
@@ -123,7 +134,10 @@ export function dropAbove(units: UnitSet, target: number, early: EarlyCut | null
   for (const unit of surplus.units) units.drop(unit);
 }
 
-/** Compares squares: engines may round a root differently, and replicas must agree. */
+/**
+ * Whether a cut saves more than it costs, by the formula at the top of this file. Compares squares,
+ * because JavaScript engines may round a square root differently, and replicas must agree.
+ */
 function pays({ kind, prices, pace, unsent }: EarlyCut, sizes: CutSizes): boolean {
   const { target, pinned, kept, dropped } = sizes;
   if (dropped <= 0) return false;
@@ -138,7 +152,10 @@ function beginsAnswer(message: NewMessage, i: number, messages: readonly NewMess
   return isAnswer(message) && !isAnswer(messages[i - 1]);
 }
 
-/** An unknown role may be the model's. To miss an expiry costs less than to cut a warm cache. */
+/**
+ * An unknown role counts as an answer, as it may be the model's. This errs towards a warm cache:
+ * missing an expiry costs less than cutting a cache that is still warm.
+ */
 function isAnswer(message: NewMessage | undefined): boolean {
   return message?.roleKind === RoleKind.assistant || message?.roleKind === RoleKind.other;
 }

@@ -16,7 +16,7 @@ const NO_MISS: Miss = { cause: null, extraTokens: 0 };
 
 /** Providers cache whole blocks, so a hit may end this far before the end of the last prompt. */
 const BLOCK_TOKENS = 128;
-/** Cuts that are read for one call. After more, the rest counts as one cut without new messages. */
+/** Limit of cut records read per call. Any further ones count as one cut that added no tokens. */
 const CUTS_MAX = 256;
 
 export function missOf(cuts: Cuts, previous: ModelCall | undefined, call: ModelCall): Miss {
@@ -34,7 +34,8 @@ export function missOf(cuts: Cuts, previous: ModelCall | undefined, call: ModelC
   const extraTokens = Math.max(0, missed - Math.max(0, newTokens));
   if (cachedTokens > 0 && extraTokens < BLOCK_TOKENS) return NO_MISS;
   if (call.stampMs - previous.stampMs > previous.ttlSeconds * 1000) causes.add('expired');
-  // Of several causes, an earlier one in the list loses what the later ones would have lost.
+  // If several causes apply, the first in MISS_CAUSES is reported, because it alone would have lost
+  // what the later ones lost. An expired cache, for example, misses with or without a cut.
   return { cause: MISS_CAUSES.find((cause) => causes.has(cause)) ?? 'expired', extraTokens };
 }
 

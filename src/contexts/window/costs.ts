@@ -25,7 +25,7 @@ import { Cuts, type WindowView } from '../records/window-history.ts';
 /** Lifetime of the prompt cache under a policy without `cache`. */
 const TTL_SECONDS_DEFAULT = 300;
 const UNMEASURED_SUM = MISS_CAUSES.length + 1;
-/** Refused calls that a page skips. After so many it ends, even if it is empty. */
+/** Limit of refused calls that one page skips. The page then ends, even if it is empty. */
 const SKIPPED_MAX = 500;
 const UNCUT = { stableSinceVersion: 0, isTruncated: false } as const;
 
@@ -34,7 +34,8 @@ export function isKnownCall({ rows, context }: Target, usage: Usage): boolean {
   const stored = new CostRows(rows, context);
   const storedTokens = stored.tokensOf(idOf(usage)) ?? -1;
   if (storedTokens !== tokensOf(usage) || !hasTimes(usage)) return storedTokens >= tokensOf(usage);
-  // The state machine ends a call without its times, which its node adds later.
+  // The report has the same tokens, plus timings. It is new if the stored call lacks them: apply
+  // records the end of a call without timings, and the node that made the call reports them later.
   const first = stored.find(idOf(usage));
   return first === undefined || hasTimes(first.usage);
 }
@@ -60,7 +61,7 @@ export function withCall(
       : corrected(replaced.call, usage);
   const cuts = new Cuts(rows, context);
   const own = { call, miss: missOf(cuts, previous, call) };
-  // The miss of a call depends on the call of the prompt before it.
+  // A call's miss is computed against the previous call, so a late report changes the next one's.
   const next = isOfPrompt(usage) ? later.find((cost) => isOfPrompt(cost.call.usage)) : undefined;
   const renewed = next && { call: next.call, miss: missOf(cuts, call, next.call) };
   let sums = stored.sums();
@@ -109,14 +110,17 @@ function watermarksAfter(
 }
 
 interface Place {
-  /** The nearest earlier call of the prompt. */
+  /** The nearest earlier call with the conversation's own prompt (`isOfPrompt`). */
   previous?: ModelCall;
   /** The stored call with the report's id. */
   replaced?: CallCost;
   readonly later: CallCost[];
 }
 
-/** The calls around a report; null if it is stored already, or too late. */
+/**
+ * Finds where a report belongs among the stored calls. Null if it is a duplicate, or if it is too
+ * late: more than LATER_CALLS_MAX rows would have to be rewritten.
+ */
 function placeOf(stored: CostRows, usage: Usage): Place | null {
   const place: Place = { later: [] };
   const isCorrection = stored.tokensOf(idOf(usage)) !== undefined;
@@ -139,7 +143,7 @@ function idOf({ details }: Usage): string {
   return details?.billing?.id ?? '';
 }
 
-/** A report without an id, a model or a time may repeat one that has it. */
+/** Whether two reports describe the same call. An id, model or time that one lacks is ignored. */
 function isSameCall(a: Usage, b: Usage): boolean {
   if (idOf(a) !== '' && idOf(b) !== '') return false;
   const agree = (field: 'model' | 'atMs'): boolean => {
@@ -149,7 +153,7 @@ function isSameCall(a: Usage, b: Usage): boolean {
   return sameUsage(a, b) && agree('model') && agree('atMs');
 }
 
-/** `next`: the call after it, if the report is late. */
+/** Builds the stored call for a report. `next`: the call that follows, if the report is late. */
 function callOf(
   { header, config, stampMs, format }: Target,
   { usage, view, next }: { usage: Usage; view: WindowView; next: ModelCall | undefined },
@@ -176,7 +180,10 @@ function callOf(
   };
 }
 
-/** The call keeps its place and time, and the names that the new report leaves out. */
+/**
+ * Applies a correcting report to a stored call. The call keeps its version and time, and also its
+ * provider, tier and model where the new report omits them.
+ */
 function corrected(call: ModelCall, usage: Usage): ModelCall {
   const [before, { details }] = [call.usage.details, usage];
   if (details?.billing === undefined) return call;
@@ -211,16 +218,16 @@ export function addToSums(
   });
 }
 
-/** A place among the calls. Unlike a key, it stays valid after a late report. */
+/** Cursor for listing calls. Unlike a row key, it stays valid when a late report shifts rows. */
 export interface CostCursor {
   readonly version: number;
-  /** Calls of that version before it. */
+  /** The number of calls with that version that precede the cursor. */
   readonly skip: number;
 }
 
 export interface CostsQuery extends CostCursor {
   readonly limit: number;
-  /** The node that was asked will price the calls (src/reads/costs.ts). */
+  /** The node that received the request will add prices to the calls (src/reads/costs.ts). */
   readonly isPriced?: boolean;
   readonly withRefused?: boolean;
 }

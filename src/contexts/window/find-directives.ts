@@ -1,4 +1,7 @@
-/** Finds the directives (src/messages/directives.ts) of a window. They stay as its floor does. */
+/**
+ * Finds a window's directives: messages that change the model's settings or tools
+ * (src/messages/directives.ts). Like the floor (floor.ts), they survive every cut.
+ */
 import { textOf } from '../../base/codec.ts';
 import { asObject, isObject, listIn, parseOr } from '../../base/json.ts';
 import { directivesInForce, isDirectiveKind } from '../../messages/directives.ts';
@@ -8,10 +11,10 @@ import { untagged } from '../records/part-tags.ts';
 import { liveRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import type { RowSource } from './window-items.ts';
 
-/** The window lists each one. Older ones leave like any message. */
+/** Limit of kept directives, because the stored window lists each seq. Older ones can be cut. */
 const DIRECTIVES_MAX = 512;
 
-/** Seqs, ascending. */
+/** The seqs of the directives in force, ascending. */
 export function findDirectives(source: RowSource, window: WindowState, lastSeq: number): number[] {
   const seqs = [...window.pinned];
   const live = liveRanges(window, lastSeq);
@@ -26,7 +29,10 @@ export function findDirectives(source: RowSource, window: WindowState, lastSeq: 
   return directivesInForce(candidates()).slice(-DIRECTIVES_MAX);
 }
 
-/** Needs no texts. Items of the Responses API are stored as the assistant's. */
+/**
+ * Cheap filter that reads no texts. Assistant messages are candidates too, because items of
+ * OpenAI's Responses API are stored with that role.
+ */
 function mayBeDirective(row: MessageRow): boolean {
   if (row.roleKind !== RoleKind.assistant) return row.roleKind === RoleKind.system;
   return rowParts(row).some(({ kind }) => isDirectiveKind(untagged(kind)));

@@ -1,13 +1,14 @@
 /**
- * The first messages: those of the user before the first answer, where agents put a project's
- * rules. A policy can pin them, up to a share of the budget. UnitSet enforces it.
+ * The first messages: the user's messages before the first answer, where agents put a project's
+ * rules. A policy can pin them, up to a share of the budget. UnitSet enforces the pins.
  *
- * Only messages of the window are read, because others may be archived. So a gap could hide the
- * first answer, unless a cut has recorded in `firstMessagesEnd` that it comes later.
+ * Only messages in the window are read, because others may be archived. A gap in the window could
+ * therefore hide the first answer, and ends the search, unless a cut has recorded in
+ * `firstMessagesEnd` that the first answer comes later.
  *
- * A conversation of the gateway pins its tasks too (tasks.ts). The last of the first messages is
- * then its first task, and stays only with all later ones. `firstMessagesEnd` is that message's
- * seq, so that the rules before it are not taken for a task once it has left.
+ * A conversation of the gateway also pins its tasks (tasks.ts). The last of the first messages then
+ * counts as the first task, and is pinned only if all later tasks are. `firstMessagesEnd` is that
+ * message's seq, so that the rules before it are not mistaken for a task once it has left.
  */
 import { textOf } from '../../base/codec.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
@@ -21,25 +22,25 @@ import { withoutGuessedOutputs } from './guessed-outputs.ts';
 import { loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
-/** Of the budget, and of the policy's limit. */
+/** Pinned first messages take at most this share of the budget, and of the policy's `limit`. */
 const SHARE_MAX = 0.25;
-/** Messages after the system prompt that are examined. */
+/** The search for first messages examines at most this many messages after the system prompt. */
 const EXAMINED_MAX = 64;
-/** The window lists each one. */
+/** Limit of pinned tasks, because the stored window lists the seq of each. */
 const TASKS_MAX = 512;
 
 export interface FirstMessages {
-  /** The pinned ones, ascending. */
+  /** Seqs of the pinned first messages, ascending. */
   readonly seqs: readonly number[];
   /** Their counted tokens, as stored. */
   readonly tokens: number;
   /** The log has no answer before this seq. 0 if the policy pins none. */
   readonly end: number;
-  /** Pinned too, ascending. */
+  /** Seqs of the pinned tasks, ascending. */
   readonly tasks?: readonly number[];
-  /** The user's messages from this seq on are tasks, pinned or not. Absent without `hasTaskOrder`. */
+  /** User messages from this seq on are tasks, pinned or not. Absent without `hasTaskOrder`. */
   readonly tasksFrom?: number;
-  /** They stay under any policy. Ascending. */
+  /** Seqs of the directives (find-directives.ts), ascending. They stay under any policy. */
   readonly directives?: readonly number[];
 }
 
@@ -55,7 +56,10 @@ export interface FirstMessagesInput extends TaskRules {
   readonly cost: Cost;
 }
 
-/** The first messages. If the context keeps tasks, also those and its directives, for which it reads the whole window. */
+/**
+ * Finds the messages to pin: the first messages and, if the context keeps tasks, also its tasks and
+ * directives. Finding those two reads the whole window.
+ */
 export function findPinned(source: RowSource, input: FirstMessagesInput): FirstMessages {
   if (input.keepsTasks !== true) return findFirstMessages(source, input);
   const directives = findDirectives(source, input.window, input.lastSeq);
@@ -108,7 +112,8 @@ function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: Fi
     if (row.calls) callTokens = row.tokens;
     if (row.linkCount > 0) read.hasTools = true;
     if (!row.beginsTurn) return;
-    // A remark stays with the call that it answers.
+    // A remark (tool results plus the user's text) can only stay together with the tool call that
+    // it answers, so the call's tokens count too.
     const isRemark = !isQuestion(row);
     const tokens = row.tokens + (isRemark ? callTokens : 0);
     read.messages.push({ seq, isRemark, tokens, partsJson: () => readParts(source, seq) });
@@ -121,7 +126,7 @@ function readParts(source: RowSource, seq: number): string {
   return row ? textOf(row.bytes.subarray(row.partsStart, row.partsEnd)) : '';
 }
 
-/** Takes them in order, and skips each that does not fit beside the earlier ones. */
+/** Pins the first messages in log order, skipping any that would exceed the SHARE_MAX limits. */
 export function findFirstMessages(source: RowSource, input: FirstMessagesInput): FirstMessages {
   const { window, lastSeq, leadingSeq, policy, budget, cost } = input;
   if (policy.pinsFirstMessages !== true) return NO_FIRST_MESSAGES;

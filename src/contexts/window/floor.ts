@@ -25,32 +25,35 @@ import {
 } from './shrink-results.ts';
 import type { WindowItem } from './window-items.ts';
 
-/** Messages of one step, without their results. */
+/** Limit of the model's messages in one step. Messages with tool results are not counted. */
 const STEP_MESSAGES_MAX = 64;
-/** A large result shrinks to this share (1/4) of the size that a cut leaves. */
+/** A large tool result is shortened to the cut's target size divided by this number. */
 const LARGE_SHARE = 4;
 const STEP_START = 'step-start';
-/** Words of the user inside an answer of the AI SDK. They stay as long as their message does. */
+/**
+ * Kind of a part in which the AI SDK stores the user's words inside an answer. Such a part stays
+ * even when the steps around it leave.
+ */
 const STEERING = 'steering-message';
 
 export interface Floor {
   /** The newest question; 0 if there is none. */
   readonly question: Place;
-  /** The newest later message with results and text of the user; 0 if there is none. */
+  /** The newest message after the question with both tool results and user text; 0 if none. */
   readonly remark: Place;
   /** The model's messages of the newest step. */
   readonly step: readonly Place[];
-  /** The step ended the turn before the question, so it leaves if it cannot fit. */
+  /** The step precedes the question, so it is of the previous turn, and leaves if it cannot fit. */
   readonly isStepEarlier: boolean;
 }
 
-/** An unknown role may be the model's. */
+/** Whether the model wrote the message. An unknown role counts, unless it only returns results. */
 export function isOfModel({ roleKind, calls, linkCount }: MessageRow): boolean {
   if (roleKind === RoleKind.other) return calls || linkCount === 0;
   return roleKind === RoleKind.assistant;
 }
 
-/** Finds the floor among the shown messages of a window. Takes no more of them than it must. */
+/** Finds the floor among a window's shown messages. Stops iterating once the floor is complete. */
 export function floorOf(newestFirst: Iterable<Pick<WindowItem, 'place' | 'row'>>): Floor {
   const floor = { question: 0, remark: 0, step: [] as Place[], isStepEarlier: false };
   const step: MessageRow[] = [];
@@ -70,7 +73,10 @@ export function floorOf(newestFirst: Iterable<Pick<WindowItem, 'place' | 'row'>>
   return floor;
 }
 
-/** Whether the message directly before `step` is part of it: calls, reasoning, or one preamble. */
+/**
+ * Whether the message directly before `step` belongs to that step. A step has any number of tool
+ * calls and reasoning messages, but at most one plain message, such as a text before the calls.
+ */
 function joinsStep(row: MessageRow, step: readonly MessageRow[]): boolean {
   if (step.length === 0) return true;
   if (step.length === STEP_MESSAGES_MAX || rowParts(row).some(isResult)) return false;
@@ -110,7 +116,10 @@ export function stepStarts(row: MessageRow): number[] {
   return starts;
 }
 
-/** Tokens of the results that can be shortened, for each step of the message. Needs no texts. */
+/**
+ * For each step of the message, the tokens of its tool results that can be shortened. Works on a
+ * row without its texts.
+ */
 export function resultsByStep({ place, row, kept, tokens }: WindowItem): number[] {
   const parts = place < 0 ? [] : rowParts(row);
   const shown = kept === null ? null : new Set(kept);
@@ -127,7 +136,10 @@ export function largeResultLimit(target: number): number {
   return Math.max(NOTE_TOKENS, Math.floor(target / LARGE_SHARE));
 }
 
-/** Shows the message's results with at most `limit` tokens each. Of several steps, small ones stay whole. */
+/**
+ * Shortens each tool result of the message to `limit` tokens. In a message with several steps, only
+ * steps whose results exceed LARGE_SHARE × `limit` together are affected.
+ */
 export function limitResults(item: WindowItem, limit: number): void {
   const starts = stepStarts(item.row);
   const sums = resultsByStep(item);
@@ -151,7 +163,10 @@ export function leaveSteps(item: WindowItem, count: number, starts = stepStarts(
   item.tokens = item.hidden ? 0 : tokensShownOf({ ...row, parts }, item.shrunk, item.kept);
 }
 
-/** The fewest first steps that must leave for the message to count at most `tokensMax`; or all that can. */
+/**
+ * Drops the fewest leading steps that bring the message down to `tokensMax`. If no number of steps
+ * is enough, drops all but the last.
+ */
 export function shedSteps(item: WindowItem, tokensMax: number): void {
   const starts = stepStarts(item.row);
   const without = (count: number): WindowItem => {
@@ -161,7 +176,7 @@ export function shedSteps(item: WindowItem, tokensMax: number): void {
   };
   const isEnough = (count: number): boolean => without(count).tokens <= tokensMax;
   let count = firstWhere(item.stepsLeft + 1, starts.length, isEnough);
-  // skip_parts may have left nothing of the last steps.
+  // If skip_parts has emptied the remaining steps, keep one more, so that the message stays shown.
   if (without(count).hidden) count--;
   if (count > item.stepsLeft) leaveSteps(item, count, starts);
 }

@@ -1,7 +1,10 @@
 /**
- * Guesses an agent's outputs: long messages of the user that begin alike. Command format 8 chooses
- * its tasks by this guess. The gateway uses it only to decide whether to cut.
- * Frozen: apply needs it during an upgrade, and reads need it for versions before `taskOrderSince`.
+ * Guesses which user messages are really an agent's tool outputs: long messages that begin alike.
+ * Command format 8 excludes them from the tasks. The gateway uses the guess only to decide whether
+ * to cut.
+ *
+ * Do not change this logic: apply needs the same results for format 8 during an upgrade, and so do
+ * reads of versions before `taskOrderSince`.
  */
 import { tokensOf } from './shrink-results.ts';
 
@@ -11,7 +14,7 @@ const LABEL = /"text":\s*"([^"]{1,3})/;
 
 interface UserMessage {
   readonly tokens: number;
-  /** It has tool results beside its words. */
+  /** The message has tool results as well as the user's text. */
   readonly isRemark: boolean;
   /** Called only for long messages. */
   readonly partsJson: () => string;
@@ -27,12 +30,16 @@ export function withoutGuessedOutputs<T extends UserMessage>(
   const long = messages.filter((each) => !each.isRemark && each.tokens > limit);
   const byLabel = Map.groupBy(long, labelOf);
   const prevails = (alike: T[]) => alike.length > 1 && 2 * tokensOf(alike) >= tokensOf(long);
-  // A screenshot may follow each result, in the user's role.
+  // An agent with real tool calls gets its outputs as tool results. Only long messages without text
+  // are then outputs: screenshots, which follow a result in the user's role.
   const outputs = new Set(hasTools ? byLabel.get(undefined) : [...byLabel.values()].find(prevails));
   return messages.filter((each) => !outputs.has(each));
 }
 
-/** Undefined without a text. Outputs may be numbered. */
+/**
+ * The first characters of the message's text; undefined if it has no text. All digits become 0, so
+ * that numbered outputs get the same label.
+ */
 function labelOf({ partsJson }: UserMessage): string | undefined {
   return LABEL.exec(partsJson())?.[1]?.replaceAll(/\d/g, '0');
 }

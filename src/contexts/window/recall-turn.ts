@@ -1,6 +1,7 @@
 /**
- * The turn for which a window recalls passages. All that chooses them is taken from the moment of
- * its question, so that they stay the same through its steps.
+ * Finds the turn for which a window recalls passages from earlier messages. All inputs of the
+ * recall are taken as of the turn's question, so that every step of the turn gets the same
+ * passages.
  */
 import { minus, rangesOf, type SeqRanges } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, countedBudget, recallTokens, type Cost } from '../records/budget.ts';
@@ -23,7 +24,7 @@ export interface RecallTurn extends Question {
   readonly tokens: number;
 }
 
-/** Null if the read has no passages: it keeps no room for them, or nothing has left its window. */
+/** Null if the read recalls nothing: it has no budget for passages, or its window lacks nothing. */
 export function recallTurnOf(read: WindowRead): RecallTurn | null {
   const { rows, context, view, query } = read;
   const budget = query.budgetTokens ?? view.settings.tokenBudget;
@@ -38,7 +39,7 @@ export function recallTurnOf(read: WindowRead): RecallTurn | null {
   return tokens > 0 ? { ...question, shown, tokens } : null;
 }
 
-/** Counted tokens for the passages. They get less than `recall_tokens` if the budget has less left. */
+/** Counted tokens for the passages: `recall_tokens`, or less if the window leaves less budget. */
 export function passageTokens(read: WindowRead, question: Question): number {
   const { rows, context, view, query } = read;
   const budget = query.budgetTokens ?? view.settings.tokenBudget;
@@ -61,8 +62,8 @@ export function mayLackMessages(read: WindowRead): boolean {
 }
 
 /**
- * The seq of the newest current message that the stored window has lost. 0 if it has lost only steps
- * or results of its messages, and null if nothing.
+ * The seq of the newest current message that has left the stored window. 0 if only steps or results
+ * of its messages have left, and null if nothing has.
  */
 export function droppedUpTo({ rows, context, view }: WindowRead): number | null {
   const { window, lastSeq, version } = view;
@@ -89,7 +90,8 @@ function viewWhenAsked(read: WindowRead, question: Question): WindowView {
   const { row } = question;
   const cuts = new Cuts(rows, context);
   const cut = cuts.at(cuts.first(({ version }) => version >= row.version));
-  // An append cuts only after its last message.
+  // An append of several messages cuts only after the last one, so the model saw the window of the
+  // cut's version. The cut is of the same append if it has the question's timestamp.
   const isOfAppend = cut?.stampMs === row.writtenMs && !isEdit(cut.kind);
   const version = isOfAppend ? Math.min(cut.version, view.version) : row.version;
   const then = version === view.version ? view : windowAt(rows, context, version);
@@ -97,7 +99,7 @@ function viewWhenAsked(read: WindowRead, question: Question): WindowView {
   return { ...(then === null || 'code' in then ? view : then), settings };
 }
 
-/** A message of which a policy has taken the greater part counts as having left. */
+/** The seqs that the read shows. A message with under half of its tokens shown counts as absent. */
 function shownIn(read: WindowRead): SeqRanges {
   const { rows, context, view, query } = read;
   if (showsAllWhole(read)) return logRanges(view.window, view.lastSeq);
@@ -107,7 +109,9 @@ function shownIn(read: WindowRead): SeqRanges {
   );
 }
 
-/** Of the messages of the stored window. */
+/**
+ * Whether the read shows every message of the stored window, with nothing stripped or shortened.
+ */
 function showsAllWhole({ view, query }: WindowRead): boolean {
   const { stripped, shrink, reduced } = view.window;
   return stripped.length === 0 && (shrink ?? reduced) === undefined && isWholeWindow(view, query);

@@ -1,9 +1,9 @@
 /**
- * Refills: messages that cuts dropped return to the window once the settings leave room for them.
+ * Refills: messages that cuts dropped return to the window once the settings leave space for them.
  *
  * A refill widens the window by the newest messages of the log and runs the policy on it, with more
  * messages each round, until the policy drops some or none are left. So it has no rule of its own
- * for what fits. Messages that a compaction, a removal or a rewind took stay away.
+ * for what fits. Messages that a compaction, a removal or a rewind took never return.
  */
 import { cutTarget, triggerTokens } from '../records/budget.ts';
 import {
@@ -48,13 +48,16 @@ import {
   type WindowState,
 } from '../records/window-state.ts';
 
-/** A calibration must raise the trigger by this factor: a refill costs the prompt cache. */
+/**
+ * A new calibration causes a refill only if it raises the trigger by at least this factor, because
+ * a refill invalidates the prompt cache.
+ */
 const ROOM_MIN = 1.25;
 /** Messages that the first round adds. Each further round takes four times as many. */
 const FIRST_ROUND = 32;
 /** Records of cuts that are searched for the last compaction. Nothing older returns. */
 const CUTS_MAX = 2048;
-/** Pause after the archive has failed a refill. */
+/** Delay before a refill asks the archive again, after the archive failed to deliver messages. */
 export const ARCHIVE_RETRY_MS = 30_000;
 
 export type Refill =
@@ -89,7 +92,8 @@ export function mayLeaveRoom(
   const kindOf = ({ model, policy: { strategy, skipKinds, savings } }: ContextConfig): string => {
     if (!hasRule(format, 'refillOnlyWithRoom'))
       return JSON.stringify([model, strategy, skipKinds, savings]);
-    // Another model leaves room only by its calibration, which isRefillDue sees.
+    // `model` is not compared: a new model frees space only through its calibration, which
+    // `isRefillDue` checks.
     const cutsAsLastN = strategy === 'summary' && header.window.summary === undefined;
     return JSON.stringify([cutsAsLastN ? 'last_n' : strategy, skipKinds, savings]);
   };
@@ -100,12 +104,12 @@ export function mayLeaveRoom(
 export function isRefillDue({ header, config, stampMs }: Target): boolean {
   const { rules } = header;
   if (rules === undefined || rules.cutTokens === 0) return false;
-  // A refill has taken what hot storage has, and waits for the archive.
+  // The last refill took all that the nodes have. The rest waits until the archive may be retried.
   if (rules.isRefillDue && rules.isWaiting && stampMs < rules.restoreAt) return false;
   return rules.isRefillDue || triggerTokens(config, header) >= rules.cutTokens * ROOM_MIN;
 }
 
-/** The rules of a context that an earlier command format has written. */
+/** The initial `header.rules` for a context that was last written before FLOOR_FORMAT. */
 export function firstRules(rows: Rows, context: string, header: ContextHeader): Rules {
   const rules = { ...NEW_RULES, since: header.version + 1 };
   for (const cut of cutsInForce(rows, context, header.lastSeq + 1)) {
@@ -118,7 +122,10 @@ export function firstRules(rows: Rows, context: string, header: ContextHeader): 
   return rules;
 }
 
-/** `input`: of the append's own cut. `plain`: the window after that. `writes`: its rows so far. */
+/**
+ * Computes a refill during an append. `input`: the input of the append's ordinary cut. `plain`: the
+ * window after that cut. `writes`: the rows that the append has written so far.
+ */
 export function refill(
   target: Target,
   input: Omit<CutInput, 'source'>,
@@ -146,7 +153,7 @@ export function refill(
     const isPending = cold.length > 0;
     if (isPending && stampMs >= (header.rules?.restoreAt ?? 0)) return { needed: cold };
     const hot = union(minus(opening, cold), within(wanted, cold.at(-1) ?? 1, lastSeq + 1));
-    // No cache of heads: it may hold messages that only the archive has.
+    // Bypass the cache of message heads, which may still hold messages that only the archive has.
     const source = new RowSource(after, context, { bytesMax: ANSWER_BYTES_MAX });
     const items = readWindow(source, holding(base, union(held, hot), lastSeq), lastSeq);
     if (source.exhausted) break;
@@ -161,7 +168,7 @@ export function refill(
   return { cut, isPending: false };
 }
 
-/** Each round needs the messages of the round before, and its cut needs them again. */
+/** Caches message rows, because every round and its cut read those of the round before again. */
 function readingOnce(rows: Pick<Rows, 'get'>): Pick<Rows, 'get'> {
   const messages = new Map<RowKey, Uint8Array | undefined>();
   return {
@@ -177,7 +184,10 @@ function coldAmong(seqs: SeqRanges, { trimmedSeq, untrimmed }: ContextHeader): S
   return minus(within(seqs, 1, trimmedSeq + 1), untrimmed);
 }
 
-/** The first messages that the policy would pin now, and those that only the archive can tell of. */
+/**
+ * The first messages that the policy would pin now, plus the candidates that only the archive has,
+ * which cannot be judged until they are restored.
+ */
 function returningFirst({ header }: Target, input: CutInput): SeqRanges {
   const { source, config, window, lastSeq, leadingSeq } = input;
   const { policy, tokenBudget: budget } = config;
@@ -190,7 +200,10 @@ function returningFirst({ header }: Target, input: CutInput): SeqRanges {
   return union(rangesOf(seqs), cold);
 }
 
-/** The policy's cut of `wide`. `manual` would keep the whole log, which no model could summarise: it fills the budget. */
+/**
+ * Cuts the widened window by the policy. `manual` would keep the whole log, which no model could
+ * summarise. So under `manual` the window is only filled up to the budget.
+ */
 function fill(input: CutInput, wide: WindowState): CutWindow {
   const { config, window: grown, lastSeq } = input;
   if (config.policy.strategy !== 'manual') {
@@ -210,10 +223,11 @@ function widened(
 ): { cut: CutWindow | null; isFull: boolean } {
   const { window: grown, lastSeq, leadingSeq, version } = input;
   const calls = new Map(items.map(({ place, row }) => [place, callsIn(row)]));
-  // A result does not return without its call, nor does the rest of its unit.
+  // Units that cannot return: a tool result whose call was not read keeps its whole unit out.
   const torn = new Set<number>();
   for (const { place, row, links, unit } of items) {
-    // The results of calls in the opening may lie before all that was read.
+    // A tool call among the leading system messages is left out too: its results may be older than
+    // the messages that this round has read.
     const isTorn =
       links.some(({ target }) => !calls.has(target)) || (row.calls && place <= leadingSeq);
     if (isTorn && !inWindow(grown, place)) torn.add(unit);
@@ -240,7 +254,7 @@ function widened(
   };
 }
 
-/** The window with exactly these messages of the log. Its sums stay. */
+/** The window with exactly these log messages. Its `tokens` and `count` are not recomputed. */
 function holding(window: WindowState, seqs: SeqRanges, lastSeq: number): WindowState {
   const firstSeq = seqs[0] ?? lastSeq + 1;
   return { ...window, firstSeq, pinned: [], excluded: gaps(seqs, firstSeq, lastSeq + 1) };
@@ -249,7 +263,10 @@ function holding(window: WindowState, seqs: SeqRanges, lastSeq: number): WindowS
 interface Compaction {
   /** Messages up to here do not return. */
   readonly seq: number;
-  /** The whole replacement; empty if there is none, or if it has tool calls or may hold erased text. */
+  /**
+   * The window's fields for the compaction's whole replacement. Empty if there is no replacement,
+   * or if it has tool calls or may hold erased text.
+   */
   readonly summary: Partial<WindowState>;
 }
 

@@ -12,10 +12,13 @@ import type { Rows } from '../records/tables.ts';
 import type { WindowView } from '../records/window-history.ts';
 import { RowSource } from './window-items.ts';
 
-/** Messages of one answer that are read. OpenAI's items are a message each. */
+/** Limit of messages read per answer. Each of OpenAI's items is stored as a message of its own. */
 const MESSAGES_MAX = 8;
 
-/** Whether the first step of the answer to `view` has such a call. False if it is not stored yet. */
+/**
+ * Whether the provider ran a tool itself in the first step of the answer that follows the window.
+ * False if that answer is not stored yet.
+ */
 export function hasServedCalls(rows: Rows, context: string, { lastSeq }: WindowView): boolean {
   const source = new RowSource(rows, context);
   const last = Math.min(rows.header(context)?.lastSeq ?? 0, lastSeq + MESSAGES_MAX);
@@ -31,7 +34,7 @@ export function hasServedCalls(rows: Rows, context: string, { lastSeq }: WindowV
 function isServed(row: MessageRow, part: PartInfo): boolean {
   if (SERVED_CALLS.has(untagged(part.kind))) return true;
   if (part.role === PartRole.none) return false;
-  // The AI SDK marks them.
+  // The AI SDK flags a tool that the provider ran with `providerExecuted: true`.
   const text = row.bytes.subarray(row.partsStart, row.partsEnd);
   const flag = membersOf(text, part).get('providerExecuted');
   return flag !== undefined && readUtf8(text, flag.start, flag.end)?.trim() === 'true';

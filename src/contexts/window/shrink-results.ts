@@ -1,6 +1,7 @@
 /**
- * Decides which tool results a window shows as a note (`mask`) or by head and tail
- * (`max_result_tokens`, the budget), and what they then count. src/providers/result-notes.ts writes the texts.
+ * Decides which tool results a window replaces by a short note (`mask`) or shortens to their head
+ * and tail (`max_result_tokens`, the budget), and how many tokens they then count.
+ * src/providers/result-notes.ts writes the texts.
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { membersOf, nameIn, type Span } from '../../base/json.ts';
@@ -18,12 +19,17 @@ import type { ShrunkResult, WindowItem } from './window-items.ts';
 import type { Shrink } from '../records/window-state.ts';
 import { callPartOf } from '../records/tool-calls.ts';
 
-/** Counted tokens of a note. */
+/** Counted tokens of the note that replaces a masked result. */
 export const NOTE_TOKENS = 16;
-/** Estimate for the bytes of a part besides its output: ids and JSON are dense. */
+/**
+ * For estimating a part's tokens outside its output. Low, because ids and JSON tokenize densely.
+ */
 const BYTES_PER_TOKEN = 3;
 
-/** Besides the kinds `tool-…`. Providers require other results in their own structure. */
+/**
+ * Kinds of tool results whose output may be replaced by text, in addition to `tool-…`. Providers
+ * require other results to keep their own structure.
+ */
 const TEXT_RESULTS: ReadonlySet<string> = new Set([
   'tool_result',
   'function_call_output',
@@ -35,7 +41,10 @@ const TEXT_RESULTS: ReadonlySet<string> = new Set([
   'tool',
   'text',
 ]);
-/** Frozen by the command format, unlike OUTPUT_FIELDS of src/base. */
+/**
+ * Fields that may hold a result's output. Apply depends on this list, so a change needs a new
+ * command format. That is why it is separate from OUTPUT_FIELDS (src/messages/tool-parts.ts).
+ */
 const SHRINKING_FIELDS = [
   'output',
   'errorText',
@@ -48,7 +57,7 @@ const SHRINKING_FIELDS = [
 ];
 const UI_PREFIX = 'tool-';
 
-/** The results of a message that shrink. `tokensMax` 0: only the masked ones. */
+/** The tool results of a message that are shown shorter. With `tokensMax` 0, only masked ones. */
 export function shrunkResults(
   { parts, partsText }: NewMessage,
   tokensMax: number,
@@ -61,7 +70,8 @@ export function shrunkResults(
     const tokensShown = Math.max(NOTE_TOKENS, rule === 'mask' ? 0 : tokensMax || Infinity);
     if (part.tokens <= tokensShown) continue;
     const fields = fieldsOf(partsText, part);
-    // Pydantic AI validates the results of typed tools, and reads its own state from them.
+    // A result with `tool_kind` stays whole: Pydantic AI validates the results of such typed tools,
+    // and reads its own state from them.
     const toolKind = fields.get('tool_kind');
     if (toolKind !== undefined && nameIn(partsText, toolKind)) continue;
     const field = SHRINKING_FIELDS.find((name) => fields.has(name)) ?? '';
@@ -76,7 +86,10 @@ export function shrunkResults(
   return shrunk;
 }
 
-/** Counted tokens of the `kept` parts (null: all). A client's own count shrinks by the same share. */
+/**
+ * Counted tokens of the `kept` parts (null: all) after shrinking. If the client gave the message's
+ * token count, that count is scaled down in proportion.
+ */
 export function tokensShownOf(
   { parts, tokens, tokensGiven }: Pick<NewMessage, 'parts' | 'tokens' | 'tokensGiven'>,
   shrunk: readonly ShrunkResult[],
@@ -124,7 +137,10 @@ export function shortenedTo(items: readonly WindowItem[], tokensMax: number): Wi
   return at(firstWhere(NOTE_TOKENS + 1, TOKENS_MAX, isOver) - 1);
 }
 
-/** Returns copies of the item with a limit for each result, or the item if that changes nothing. */
+/**
+ * Returns a function that limits each tool result of the item to `limit` tokens. The function
+ * returns a copy, or the item itself if nothing changes.
+ */
 export function limiterOf(
   item: WindowItem,
   isLimited: (part: number) => boolean = () => true,
@@ -151,7 +167,7 @@ export function tokensOf(items: readonly { readonly tokens: number }[]): number 
   return items.reduce((sum, { tokens }) => sum + tokens, 0);
 }
 
-/** Whether a prefix of `skip_kinds` names calls or results, which `mask` keeps. */
+/** Whether a `skip_kinds` prefix names tool calls or results, which `mask` keeps in the window. */
 export function namesTools(prefix: string): boolean {
   return /tool|function|custom/.test(prefix);
 }

@@ -17,7 +17,7 @@ const CUTS_MAX = 2048;
 /** The default size of a summary is this share of the budget, up to so many tokens. */
 const DEFAULT_SHARE = 0.2;
 const DEFAULT_TOKENS_MAX = 4000;
-/** A cut leaves at least the rest of its target to messages. */
+/** A summary takes at most this share of a cut's target. The rest is left for messages. */
 const TARGET_SHARE_MAX = 0.75;
 const TOKENS_MIN = 16;
 
@@ -36,12 +36,12 @@ export function summaryTokensMax({ config, header }: Omit<Summarised, 'rows' | '
   return Math.max(TOKENS_MIN, Math.floor(Math.min(wanted, room)));
 }
 
-/** The start of the next piece. */
+/** The end of the log that is summarised so far, counting a summary that waits to be shown. */
 export function coveredEnd(target: Summarised): LogPoint {
   return target.header.summary?.next?.end ?? shownEnd(target);
 }
 
-/** Whether the window has all of a client's replacement, which then stands for the log before it. */
+/** Whether the window has a client's whole replacement, which then covers the log before it. */
 export function hasWholeReplacement(window: WindowState): boolean {
   const { replacementVersion, replacementFirst, replacementExcluded } = window;
   return replacementVersion > 0 && replacementFirst + replacementExcluded.length === 0;
@@ -59,7 +59,7 @@ export function shownEnd({ rows, context, header }: Summarised): LogPoint {
   return logPointAt(Math.max(leadingSeq + 1, replaced + 1, isSkipped ? (firstShown ?? 0) : 0));
 }
 
-/** The point after the last current message or step that `window` lacks; at least `from`. */
+/** The point after the last current message or step that has left `window`; at least `from`. */
 export function leftEnd(
   { rows, context, header }: Summarised,
   window: WindowState,
@@ -103,7 +103,10 @@ export function isUnchanged(
   return false;
 }
 
-/** The newest summary in the window's history that ends before `change`, and before all edits since. */
+/**
+ * The newest summary in the window's history that is still valid: it ends before `change`, and
+ * before every edit made since it was written.
+ */
 export function summaryBefore(
   { rows, context, header }: Summarised,
   change: LogPoint,

@@ -1,23 +1,28 @@
 /**
  * Tasks: the user's messages, which a cut keeps after their answers and results have left.
  *
- * Each message of the user is a task, from the last one before the first answer on. Its content is
- * never examined, because an agent's output in the user's role cannot be told from an order.
+ * Every user message is a task, starting with the last one before the first answer. The content is
+ * never examined, because a tool's output that an agent sends in the user's role cannot be told
+ * from an instruction.
  */
 
-/** Of the budget that the system prompt and the first messages leave. */
+/** Tasks get this share of the budget that remains after the system prompt and first messages. */
 export const TASKS_SHARE = 0.25;
-/** A newest task of this size stays however small the room is. */
+/** The newest task stays if it has at most this many tokens, however small the tasks' budget is. */
 const SHORT_TOKENS = 100;
 
-/** The tokens up to which a task stays beyond the room, in place of all earlier ones. */
+/**
+ * The size up to which the newest task stays even though it exceeds the tasks' budget (`room`). It
+ * then displaces all earlier tasks.
+ */
 export function loneTaskMax(room: number): number {
   return Math.max(SHORT_TOKENS, 2 * room);
 }
 
 /**
- * Queue of the tasks that a cut still has. A later task may withdraw an earlier one, so a task
- * leaves only with all earlier ones. Windows and requests both drop their tasks through this.
+ * Queue of the tasks that a cut has not dropped yet. A later task may cancel an earlier one, so
+ * dropping a task also drops all earlier ones: otherwise the model could see an instruction without
+ * its cancellation. Cuts of stored windows and of the gateway's requests both use this queue.
  */
 export class TaskQueue {
   readonly #tasks: readonly number[];
@@ -30,7 +35,10 @@ export class TaskQueue {
     this.#indexes = new Map(tasks.map((task, index) => [task, index]));
   }
 
-  /** Removes a task, and returns the earlier ones that must leave with it. None for any other number. */
+  /**
+   * Removes a task, and returns the earlier ones that must leave with it. Returns nothing for a
+   * number that is not in the queue.
+   */
   remove(task: number): number[] {
     const index = this.#indexes.get(task) ?? -1;
     if (index < this.#head) return [];

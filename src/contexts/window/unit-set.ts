@@ -1,6 +1,7 @@
 /**
- * The units of a window with their sums, and the order in which limits drop them. Cuts and answers
- * share this order, so both keep the floor (floor.ts).
+ * The units of a window, and the order in which limits drop them. A unit leaves whole: it is a
+ * single message, or tool calls with all their results. Cuts of the stored window and reads that
+ * fit it to a budget share this order, so both keep the floor (floor.ts).
  */
 import type { Size } from '../records/budget.ts';
 import type { FirstMessages } from './first-messages.ts';
@@ -20,7 +21,10 @@ import { shortenedTo, tokensOf } from './shrink-results.ts';
 import { TaskQueue } from './tasks.ts';
 import type { WindowItem } from './window-items.ts';
 
-/** Share of the budget that results keep if the floor cannot fit, however short they are. */
+/**
+ * If the floor exceeds the budget even with the shortest tool results, the results keep this share
+ * of the budget instead of shrinking to nothing.
+ */
 const RESULTS_SHARE_MIN = 0.25;
 
 /** The floor of a window that was read whole. */
@@ -34,10 +38,13 @@ export function floorIn(items: readonly WindowItem[]): Floor {
   return floorOf(shown());
 }
 
-/** Units with their sums, those that were dropped left out. Arrays are indexed by unit (see WindowItem.unit). */
+/**
+ * Token and message counts of a window's units, which are updated as units are dropped. The arrays
+ * are indexed by unit (see WindowItem.unit).
+ */
 export class UnitSet {
   readonly items: readonly WindowItem[];
-  /** Of the units that are kept. */
+  /** `tokens` and `count` (of messages) are totals of the units that have not been dropped. */
   tokens = 0;
   count = 0;
   /** The unit with the newest shown message; -1 in an empty window. It is never dropped. */
@@ -53,11 +60,14 @@ export class UnitSet {
   readonly #dropped: boolean[];
   /** Units with a message of the newest turn. */
   readonly #newestTurn = new Set<number>();
-  /** Units of the floor, and those among them that leave if it cannot fit. */
+  /**
+   * Units of the floor. The next two lists name those that leave if the floor cannot fit: a step of
+   * the previous turn, and the system messages after the first.
+   */
   readonly #floorUnits = new Set<number>();
   readonly #earlierStep: number[] = [];
   readonly #laterPrompts: number[] = [];
-  /** Units of the pinned first messages and tasks. The last gives way first. */
+  /** Units of the pinned first messages and tasks. They are dropped from the end of this list. */
   readonly #first: number[] = [];
   /** Units of all tasks, pinned or not. */
   #tasks: TaskQueue | null = null;
@@ -101,7 +111,8 @@ export class UnitSet {
     let isOpening = true;
     for (const { place, unit, row, hidden, gone } of this.items) {
       if (hidden || gone) continue;
-      // Without a replacement, or behind one that a rewind left, the opening is in the log.
+      // The opening is the run of leading system messages. The log's own can follow a replacement
+      // that a rewind left in place, so a system message of the log starts the run again.
       isOpening = (isOpening || place > 0) && row.roleKind === RoleKind.system;
       const isPrompt = isOpening && this.isPinned(unit);
       const isStep = step.includes(place);
@@ -112,16 +123,18 @@ export class UnitSet {
     this.#laterPrompts.push(...prompts.slice(1).toReversed());
   }
 
-  /** Makes the message at `place` stay as the floor does, if the window has it. */
+  /**
+   * Adds the message at `place` to the floor, if the window has it, so that it is never dropped.
+   */
   keep(place: Place): void {
     const item = place === 0 ? undefined : this.items.find((each) => each.place === place);
     if (item !== undefined) this.#floorUnits.add(item.unit);
   }
 
   /**
-   * Pins the first messages (first-messages.ts). No cut drops them. A read leaves them out while
-   * the floor needs their room, so they are back afterwards. Tasks give way first, from the oldest.
-   * Directives never do.
+   * Pins the first messages, tasks and directives (first-messages.ts). No cut drops a first
+   * message. While the floor needs the space, a read leaves out tasks, oldest first, and then first
+   * messages; they reappear in later reads. Directives are never left out.
    */
   pinFirst(first: Omit<FirstMessages, 'tokens' | 'end'>): void {
     const { seqs, tasks = [], tasksFrom, directives = [] } = first;
@@ -144,7 +157,7 @@ export class UnitSet {
     return this.#first.includes(unit);
   }
 
-  /** Drops the units and steps that a summary of the log before `end` stands for. The floor stays. */
+  /** Drops the units and steps that a summary of the log before `end` covers. The floor stays. */
   dropBefore(end: LogPoint, leadingSeq: number): void {
     const staying = new Set<number>();
     let isPrompt = true;
@@ -203,7 +216,7 @@ export class UnitSet {
     return this.#dropped[unit] === true;
   }
 
-  /** A task takes all earlier ones with it, except those of the floor. */
+  /** Drops a unit. Dropping a task also drops all earlier tasks, except those of the floor. */
   drop(unit: number): void {
     if (this.isDropped(unit)) return;
     this.#dropped[unit] = true;
@@ -215,8 +228,9 @@ export class UnitSet {
   }
 
   /**
-   * Drops unpinned units, the oldest first, until the rest is within `target`. While the rest exceeds `keptMax`, units of the
-   * newest turn go too, then pinned ones, the last first. The floor stays, even beyond both.
+   * Drops unpinned units, oldest first, until the rest is within `target`. If the rest still
+   * exceeds `keptMax`, units of the newest turn go too, then pinned ones, last first. The floor
+   * stays, even if it exceeds both limits.
    */
   dropTo(target: Size, keptMax: Size, largeFrom = keptMax.tokens): void {
     const [goal, most] = [target, keptMax].map((size) => ({
@@ -225,13 +239,15 @@ export class UnitSet {
     })) as [Size, Size];
     this.#dropUnpinned(goal, most);
     if (!this.#exceeds(keptMax)) return;
-    // A summary is not lost for any results that an answer can shorten.
+    // Allow for tool results of any size that a read can shorten, so that they do not push out a
+    // pinned unit such as a summary.
     this.#dropPinned({ ...keptMax, tokens: keptMax.tokens + this.spare(keptMax.tokens, 0) });
   }
 
   /**
-   * Results of the floor above `largeFrom` will be shortened, so they push older messages out of
-   * only half of `tokensMax`. Returns the rest of their tokens.
+   * Tokens by which the window may exceed `tokensMax`. If the floor's tool results exceed
+   * `largeFrom`, a read will shorten them. So they count as at most half of `tokensMax`, and their
+   * excess does not push out older messages.
    */
   spare(tokensMax: number, largeFrom: number): number {
     if (this.#floor === null || this.#floorTokens() <= largeFrom) return 0;
@@ -239,7 +255,10 @@ export class UnitSet {
     return results > largeFrom ? Math.max(0, results - tokensMax / 2) : 0;
   }
 
-  /** Messages of steps whose results exceed `largeFrom`, once the model has seen these. */
+  /**
+   * The messages with a step whose tool results exceed `largeFrom` tokens. The newest step is
+   * exempt, because the model has not seen its results yet.
+   */
   withLargeResults(largeFrom: number): WindowItem[] {
     if (this.#floor === null || this.#tokens.every((tokens) => tokens <= largeFrom)) return [];
     const large = this.items.filter(
@@ -254,7 +273,10 @@ export class UnitSet {
     });
   }
 
-  /** Shortens seen results beyond the whole of `tokensMax`, as a cut does. Needs the texts. */
+  /**
+   * Shortens tool results that the model has already seen and that alone exceed `tokensMax`, as a
+   * cut does. Needs the rows' texts.
+   */
   limitLargeResults(tokensMax: number): void {
     for (const item of this.withLargeResults(tokensMax)) {
       const shorter = item.copy();
@@ -263,7 +285,10 @@ export class UnitSet {
     }
   }
 
-  /** Makes a step before the question an ordinary unit if no answer of `tokensMax` could show it. */
+  /**
+   * Takes the previous turn's step out of the floor, so that it can be dropped, if the floor would
+   * exceed `tokensMax` even with its results shortened.
+   */
   releaseEarlierStep(tokensMax: number): void {
     if (this.#earlierStep.length === 0 || this.#floorTokens() <= tokensMax) return;
     const floor = this.#floorItems().map((item) => item.copy());
@@ -273,9 +298,9 @@ export class UnitSet {
   }
 
   /**
-   * Shortens results until the units that dropTo has left fit `tokensMax`. If that is not enough,
-   * the first messages leave, then a step before the question, then the opening but for its first
-   * message. Needs the texts.
+   * Shortens tool results until the units that dropTo has left fit `tokensMax`. If that is not
+   * enough, the first messages leave, then the previous turn's step, then all leading system
+   * messages but the first. Needs the rows' texts.
    */
   fitFloor(tokensMax: number): void {
     if (this.#floor === null || this.tokens <= tokensMax) return;
@@ -283,7 +308,7 @@ export class UnitSet {
       const floor = this.#floorItems();
       return tokensOf(floor) - tokensOf(shortenedTo(floor, 0));
     };
-    // dropTo had only an estimate of it.
+    // dropTo only estimated how much shortening saves, so drop again with the exact figure.
     const most = { tokens: tokensMax + saving(), count: this.count };
     this.#dropUnpinned(most, most);
     this.#dropPinned({ ...most, tokens: tokensMax + saving() });
@@ -353,7 +378,7 @@ export class UnitSet {
     if (unit !== this.newest) this.drop(unit);
   }
 
-  /** Tokens of the results of the floor that can be shortened, without those of steps that may leave. */
+  /** Tokens of the floor's tool results that can be shortened, in each message's last step only. */
   #floorResults(): number {
     return this.#floorItems().reduce((sum, item) => sum + (resultsByStep(item).at(-1) ?? 0), 0);
   }
@@ -375,7 +400,10 @@ export class UnitSet {
     );
   }
 
-  /** The oldest unpinned units without which at least `tokensMin` stay. The newest turn keeps its first message, an agent's task. */
+  /**
+   * The oldest unpinned units that can be dropped while at least `tokensMin` tokens stay. The first
+   * message of the newest turn is never among them, because it is an agent's task.
+   */
   surplus(tokensMin: number): { readonly units: readonly number[]; readonly tokens: number } {
     const task = this.items.find(({ place }) => place === this.turnStart)?.unit;
     const units: number[] = [];

@@ -1,10 +1,15 @@
-/** The system prompt is the system messages that the log opens with. A header's `leadingSeq` ends it. */
+/**
+ * The system prompt is the run of system messages that opens the log, up to `header.leadingSeq`.
+ */
 import { RoleKind, type NewMessage } from '../records/message.ts';
 
-/** Further ones are ordinary messages. */
+/** Limit of messages in the system prompt. Further system messages are ordinary messages. */
 const LEADING_MAX = 64;
 
-/** For a message that directly follows the system prompt. `number`: among the current messages, from 1. */
+/**
+ * Whether a message that directly follows the system prompt becomes part of it. `number`: its
+ * position among the current messages, from 1.
+ */
 export function extendsSystemPrompt({ roleKind }: NewMessage, number: number): boolean {
   return roleKind === RoleKind.system && number <= LEADING_MAX;
 }

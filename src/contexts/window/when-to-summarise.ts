@@ -30,8 +30,9 @@ export function isBehind(target: Summarised): boolean {
 }
 
 /**
- * Counted tokens to which a summary that is made now should let the window shrink; null if it is
- * too early. The window grows until its cut, and then has about the size that `last_n` would leave.
+ * For a summary that is made ahead of the cut: the counted tokens of the window that it should
+ * leave unsummarised. Null if no such summary is due yet. The window keeps growing until the cut,
+ * so that growth is subtracted: after the cut it has about the size that `last_n` would leave.
  */
 export function aheadTokens({
   config,
@@ -41,7 +42,8 @@ export function aheadTokens({
   const [trigger, { tokens: target }] = [triggerTokens(config, header), cutTarget(config, header)];
   const { tokens, summary } = header.window;
   const lead = Math.min((trigger - target) / 2, target / 4);
-  // With `cache`, the cut may come at any size above the target, which it promises to keep.
+  // With `cache`, a cut may come at any size above the target and must leave the whole target. So
+  // the summary starts earlier, and no growth is subtracted.
   if (config.policy.savings?.cache != null) {
     return tokens <= Math.min(trigger - lead, target + 3 * lead) ? null : target;
   }
@@ -100,7 +102,7 @@ function windowWithin(target: Summarised, tokens: number, from: LogPoint): Windo
     resultTokensMax: 0,
   }));
   const fitted = { ...only(header.lastSeq + 1), pinned: kept.map(({ place }) => place), reduced };
-  // The newest turn loses steps only once all turns before it are covered.
+  // Steps of the newest turn are summarised only after all earlier turns have been.
   if (countOf(new Removals(rows, context).current(from.seq, turnStart)) === 0) return fitted;
   const { seq } = leftEnd(target, fitted, from);
   if (seq >= turnStart) return only(turnStart);

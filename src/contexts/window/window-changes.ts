@@ -1,8 +1,12 @@
 /**
- * Compares a window with earlier ones: is everything before a message as the model saw it when it wrote that message?
+ * Compares a window with earlier ones, to tell whether everything before a message is still as the
+ * model saw it when it wrote that message. Claude's signed thinking depends on this
+ * (src/providers/signed-prompts.ts).
  *
- * The answer must be the same on every replica and at any later time. So it reads only records of cuts and settings, and messages
- * that the window still holds. Others may have been archived or erased: that one has left is a change, whatever it contained.
+ * The result must be the same on every replica and at any later time. So only records of cuts and
+ * settings are read, and messages that the window still holds. Other messages may have been
+ * archived or erased, so a message that has left the window counts as a change, whatever it
+ * contained.
  */
 import { fitUnits, isWholeWindow } from './fit-window.ts';
 import type { ProjectionQuery, WindowRead } from './fit-window.ts';
@@ -23,7 +27,10 @@ import type { ShrunkResult, WindowItem } from './window-items.ts';
 import { inWindow, logRanges, replacementPlaces } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
-/** A request to a model: a window, and the messages that were stored together with the answer, before it. */
+/**
+ * A past request to a model. It consisted of a stored window, followed by any messages that precede
+ * the answer in the append that stored the answer.
+ */
 export interface Prompt extends ProjectionQuery {
   /** Version of the window that was read. */
   readonly readAt: number;
@@ -36,7 +43,7 @@ export interface Prompt extends ProjectionQuery {
 /** Whether two contents of a message are the same to a model. */
 type Likeness = (before: MessageRow, now: MessageRow, seq: number) => boolean;
 
-/** A message of a window, and the indices of the parts that skip_parts took out or that are shrunk. */
+/** A message as a window shows it. `parts` encodes which parts are skipped or shrunk. */
 interface Shown {
   readonly place: Place;
   readonly parts: string;
@@ -45,25 +52,34 @@ interface Shown {
 }
 
 const NOWHERE = Number.POSITIVE_INFINITY;
-/** Truncated prompts that are more versions old count as changed: each must be fitted to its budget again. */
+/**
+ * A prompt that was truncated to its budget counts as changed once it is this many versions old.
+ * This bounds the work, since comparing such a prompt means fitting its window again.
+ */
 const TRUNCATED_AGE_MAX = 64;
 
 export class WindowChanges {
   readonly #read: WindowRead;
   readonly #cuts: Cuts;
   readonly #isAlike: Likeness;
-  /** First changed places, by the number of the cut that ended a window, and by its runs of skip_parts. */
+  /**
+   * Caches of the first changed place: `#selections` by the number of the cut that ended the
+   * earlier window, `#strippings` by that window's `partsKey`.
+   */
   readonly #selections = new Map<number, Place>();
   readonly #strippings = new Map<string, Place>();
   readonly #answers = new Map<string, readonly Shown[] | null>();
   readonly #shortened = new Map<number, boolean>();
   readonly #revisions = new Map<number, Revision>();
-  /** First edited seq before the view's last cut, before the one before it, and so on; `edited` has all seqs of the last entry. */
+  /**
+   * Entry i is the lowest shown seq whose content differs from that before the view's last i + 1
+   * cuts. `#edited` has all seqs that differ as of the last entry.
+   */
   readonly #firstEdits: number[] = [];
   readonly #edited = new Set<number>();
   #fitted: UnitSet | undefined;
   #kept: ReadonlySet<Place> | undefined;
-  /** The newest one; null if no read of this window can have passages. */
+  /** The newest question; null if no read of this window can recall passages. */
   #question: Question | null | undefined;
   #passageTokens: number | undefined;
 
@@ -79,7 +95,7 @@ export class WindowChanges {
     return messageAt(rows, context, seq, view.version);
   }
 
-  /** The version that added the last message of the stored window before `seq`; 0 if there is none. */
+  /** The version that added the stored window's last message before `seq`; 0 if there is none. */
   newestVersionBefore(seq: number): number {
     const end = logRanges(this.#read.view.window, seq - 1).at(-1);
     return end === undefined ? 0 : (this.message(end - 1)?.version ?? 0);
@@ -87,13 +103,14 @@ export class WindowChanges {
 
   isUnchangedBefore(seq: number, prompt: Prompt): boolean {
     const { view, query } = this.#read;
-    // Settings that changed at the version of the read did so before or after it.
+    // A change of settings at version `readAt` may have come before or after the read: check both.
     const settings = [this.#revisionAt(prompt.readAt - 1), this.#revisionAt(prompt.readAt)];
     if (this.#mayHaveOtherPassages(seq, prompt, settings)) return false;
     const isSelected = settings.every((revision) => this.#showsSame(seq, prompt, revision));
     if (!isSelected || this.#firstEdit(prompt.readAt) < seq || this.#shortensUnread(seq, prompt))
       return false;
-    // A client that asks for a larger budget now may have done so then.
+    // A client that now asks for more than the context's budget may have done so for that prompt
+    // too, without recording it. The prompt must then be unchanged under both budgets.
     const isLarger =
       !isWholeWindow(view, query) &&
       (query.budgetTokens ?? 0) > view.settings.tokenBudget &&
@@ -103,7 +120,10 @@ export class WindowChanges {
     );
   }
 
-  /** Recalled passages are in the prompts of one turn only, and an edit of any message may change them. */
+  /**
+   * Whether the prompt may have had other recalled passages than this read. Passages are in the
+   * prompts of one turn only, and an edit of any earlier message may change them.
+   */
   #mayHaveOtherPassages(seq: number, prompt: Prompt, then: readonly Revision[]): boolean {
     const { rows, context, view, query } = this.#read;
     const { policy, tokenBudget } = view.settings;
@@ -130,7 +150,10 @@ export class WindowChanges {
     }
   }
 
-  /** Whether a result that was stored after the read is shortened: the model got it whole, from the application. */
+  /**
+   * Whether the window shortens a tool result that was stored after the prompt's read. That is a
+   * change: the model got the result whole, directly from the application.
+   */
   #shortensUnread(seq: number, { readAt }: Prompt): boolean {
     const tokensMax = this.#read.view.window.shrink?.resultTokensMax ?? 0;
     for (let at = seq - 1; tokensMax > 0; at--) {
@@ -142,7 +165,10 @@ export class WindowChanges {
     return false;
   }
 
-  /** Equal outputs are cut elsewhere once their parts count other tokens. */
+  /**
+   * Whether both contents of an edited message have their results shortened alike. Even an equal
+   * output is cut at a different point if the token count of its part has changed.
+   */
   #shrinksAlike(before: MessageRow, now: MessageRow, seq: number): boolean {
     const { shrink, reduced } = this.#read.view.window;
     const limits = [
@@ -169,7 +195,7 @@ export class WindowChanges {
         return this.#showsTruncated(seq, prompt, { ...then, settings });
     }
     if (this.#firstChange(prompt.storedAfter) < seq) return false;
-    // A message that came after the read and has left again was never seen.
+    // A message that was appended after the read and has left again was never in the prompt.
     const changed = this.#firstChange(prompt.readAt);
     if (changed < seq && (changed <= 0 || versionOfSeq(rows, context, changed) <= prompt.readAt))
       return false;
@@ -178,7 +204,8 @@ export class WindowChanges {
 
   #showsTruncated(seq: number, prompt: Prompt, then: WindowView): boolean {
     const { view, query } = this.#read;
-    // Such a request may have lacked earlier thinking that this one has (isUnchangedBefore).
+    // A request with a different, enlarged budget may have lacked earlier thinking that this read
+    // includes (see isUnchangedBefore), so it counts as changed.
     const wasLarger = (prompt.budgetTokens ?? 0) > then.settings.tokenBudget;
     if (wasLarger && prompt.budgetTokens !== query.budgetTokens && view.version >= view.rulesSince)
       return false;
@@ -197,7 +224,10 @@ export class WindowChanges {
     return firstDifference(sent, keptOf(this.#units)) >= seq;
   }
 
-  /** Whether the sums tell that a prompt had room for messages that no longer fit. Saves fitting most prompts again. */
+  /**
+   * Whether the token totals alone prove that the prompt held messages that no longer fit. This
+   * shortcut saves fitting most prompts to their budget again.
+   */
   #hadRoom(prompt: Prompt, then: WindowView): boolean {
     const { view, query } = this.#read;
     const hasOnlyGrown =
@@ -218,17 +248,19 @@ export class WindowChanges {
     );
   }
 
-  /** The units of the present answer, and the nearest that do not fit. */
+  /** The units of the present read after fitting to its budget, plus the nearest dropped ones. */
   get #units(): UnitSet {
     const { rows, context, view, query } = this.#read;
     return (this.#fitted ??= fitUnits(rows, context, view, query).units);
   }
 
-  /** The messages that fit; null if the window no longer has them all. */
+  /** The messages of an earlier view that fit the query's budget; null if some have since left. */
   #answer(view: WindowView, query: ProjectionQuery): readonly Shown[] | null {
     const key = [view.version, view.settings.revision, query.budgetTokens].join();
     return cached(this.#answers, key, () => {
-      // All such prompts count as changed, however far each is read: a gap would break the run.
+      // If any message has left the window since, the prompt counts as changed, whether or not
+      // fitting would read that message. Otherwise changed and unchanged prompts could alternate,
+      // and leave a gap in the run of thinking blocks that are sent.
       const now = this.#read.view;
       const [before, after] = [view, now].map(({ window }) => logRanges(window, view.lastSeq));
       if (now.version >= now.rulesSince && minus(before ?? [], after ?? []).length > 0) return null;
@@ -237,7 +269,7 @@ export class WindowChanges {
     });
   }
 
-  /** The first message of the stored window that does not fit the answer, or not whole. */
+  /** The first message of the stored window that the present read drops or shortens to fit. */
   #firstDropped(): Place {
     return cached(this.#selections, 0, () => {
       const { view } = this.#read;
@@ -251,7 +283,7 @@ export class WindowChanges {
     });
   }
 
-  /** The stored window of `version`, as far as it grew, and the number of the cut that ended it. */
+  /** The stored window just before the first cut after `version`, and the number of that cut. */
   #grownAfter(version: number): {
     readonly number: number;
     readonly window: WindowState;
@@ -267,7 +299,7 @@ export class WindowChanges {
     };
   }
 
-  /** The first place where the stored window of `version` had another message, or other parts of it. */
+  /** The first place where the stored window of `version` differs from the present one. */
   #firstChange(version: number): Place {
     const now = this.#read.view.window;
     if (version >= now.stableSinceVersion) return NOWHERE;
@@ -300,7 +332,10 @@ export class WindowChanges {
     });
   }
 
-  /** The first shown message that had another content at `version`. Visits each edit once, from the newest back. */
+  /**
+   * The first shown message that had another content at `version`. Visits each edit once, newest
+   * first.
+   */
   #firstEdit(version: number): number {
     const { rows, context, view } = this.#read;
     if (version >= view.window.stableSinceVersion) return NOWHERE;
@@ -390,7 +425,10 @@ function keptOf(units: UnitSet): Shown[] {
   return shownOf(units.items.filter((item) => !units.isDropped(item.unit)));
 }
 
-/** From `a` to the later `b`, the oldest reasoning may leave. None may return: later blocks lacked it. */
+/**
+ * The first place where `a` and the later `b` differ. Old reasoning that `b` has dropped is no
+ * difference. Reasoning that `b` has regained is one, because later blocks were written without it.
+ */
 function firstDifference(a: readonly Shown[], b: readonly Shown[]): Place {
   const found = a.findIndex(
     ({ place, parts, thoughtsTaken }, i) =>
