@@ -1,6 +1,7 @@
 /**
- * The conversations among which a request at an application's URL is sought: those of one tenant,
- * application, user and session. Looks them up and reads them; in-app.ts plans the writes.
+ * The scope of a request at an application's URL: the conversations with the same tenant,
+ * application, user and session. Only these can match the request. This file looks them up and
+ * reads them; in-app.ts plans the writes.
  */
 import { hash, randomUUID } from 'node:crypto';
 import { groupOf } from '../../base/context-id.ts';
@@ -26,7 +27,10 @@ import {
 import { StoredConversation } from './stored-conversation.ts';
 import { lookUpWithChoices } from './taken-choice.ts';
 
-/** The conversations of one scope are in every eighth group, so that a search asks only those. */
+/**
+ * The conversations of a scope are placed in every eighth Raft group, so that a lookup asks only
+ * those groups.
+ */
 const GROUP_STRIDE = 8;
 const GROUP_SETS = Array.from({ length: GROUP_STRIDE }, (_, first) =>
   ALL_GROUPS.filter((group) => group % GROUP_STRIDE === first),
@@ -36,7 +40,10 @@ const GROUP_SETS = Array.from({ length: GROUP_STRIDE }, (_, first) =>
 export interface Anchored extends Found {
   readonly anchor: Anchor;
   readonly last: StoredMessage;
-  /** The request's answer, if it is another choice than `last`, which it then replaces. */
+  /**
+   * Set if the model gave several choices, and the program took a different one than the stored
+   * `last`. This is the choice from the request, which replaces `last`.
+   */
   readonly choice?: SentMessage | undefined;
 }
 
@@ -78,7 +85,10 @@ export class AppScope {
     return this.#hits;
   }
 
-  /** The unique match, if confirmed. Otherwise tries once more, without that conversation. */
+  /**
+   * The single conversation that the hits point to, if the match is confirmed. If its log does not
+   * confirm it, the search is repeated once without that conversation's hits.
+   */
   async confirmedMatch(hits: readonly MarkHit[], tries = 2): Promise<Candidate | null> {
     const match = uniqueMatch(this.hasher.answers, hits);
     if (match === null || (await this.#isConfirmedByLog(match))) return match;
@@ -87,9 +97,9 @@ export class AppScope {
   }
 
   /**
-   * A match by the text of one answer counts if the log has the same question before that answer.
-   * It also counts if the request has no other answer and the log ends with this one, because an
-   * append removes nothing.
+   * Checks a match that rests only on the text of one answer. It is accepted if the log has the
+   * same question before that answer. It is also accepted if the request has no other answer and
+   * the log ends with this answer: the turn then only appends, so a wrong match removes nothing.
    */
   async #isConfirmedByLog(match: Candidate): Promise<boolean> {
     if (match.isConfirmed) return true;
@@ -100,13 +110,17 @@ export class AppScope {
     const sent = this.messages.slice(0, anchor.answer.end);
     if (answerSameQuestion(stored, sent)) return true;
     const onlyAppends = this.hasher.answers.length === 1 && log.messages.at(-1) === last;
-    // But a program's fixed welcome may equal the model's first answer in an unrelated chat.
+    // An answer with no user message before it may be the program's fixed welcome text, which can
+    // equal the model's first answer in an unrelated chat.
     const mayBeWelcome =
       !sent.some(({ role }) => role === 'user') && stored.filter(receiptOf).length === 1;
     return onlyAppends && !mayBeWelcome;
   }
 
-  /** The answers with this key that end their conversations. A stale search, which may miss some. */
+  /**
+   * Looks up the answers that are indexed by `key` and are the last of their conversations. The
+   * read is not linearizable, so it may miss some.
+   */
   lookUpLast(key: string): Promise<MarkHit[]> {
     return this.#running.parts.store.marks.findLast(key, this.#groups);
   }
@@ -143,7 +157,8 @@ export class AppScope {
         const last = log.messages.find(({ seq }) => seq === hit.seq);
         if (last === undefined) continue;
         const choice = otherChoice(last, answerBefore(this.messages, hit.answer.end));
-        // A choice that later messages follow was taken too, so it is not edited.
+        // The stored choice is replaced only if it ends the log. If messages follow it, an earlier
+        // request continued from it, and they depend on it.
         const mayEdit = last === log.messages.at(-1) && this.#call.rights.includes('write');
         if (choice === undefined || mayEdit)
           return { conversation, info, log, anchor: hit, last, choice };
@@ -160,7 +175,10 @@ export class AppScope {
     return new StoredConversation(this.#running.parts, context, this.#call.client);
   }
 
-  /** An id in one of the scope's groups. All attempts with one Idempotency-Key get the same. */
+  /**
+   * Generates a context id that falls into one of the scope's Raft groups. With an Idempotency-Key
+   * the id is deterministic, so a retry finds the context of its first attempt.
+   */
   newContextId(purpose: string): string {
     const app = this.#app;
     const { idempotencyKey: key, caller } = this.#call;

@@ -1,4 +1,7 @@
-/** A family is the contexts of one chat: the first, and those that name it in `root_context`. */
+/**
+ * Families of contexts. A family holds one chat: its first context, and the forks and copies that
+ * name that context in the metadata field `root_context`.
+ */
 import { hash } from 'node:crypto';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';
@@ -12,11 +15,14 @@ import type { Found } from './finding.ts';
 
 /** Messages searched before an answer, for its question or the previous answer. */
 export const NEAR_MESSAGES = 64;
-/** Metadata of a first answer. Its keys are the digests of that answer's continuations. */
+/**
+ * Metadata field on a conversation's first answer. It has one key, a digest, for each distinct
+ * continuation: the messages that a request has sent after that answer.
+ */
 const CONTINUATIONS = 'fastpaca_ways';
 const CONTINUATIONS_MAX = 3;
 const DIGEST_CHARS = 8;
-/** Continuations of a larger answer are not counted. */
+/** The continuations of an answer with more bytes than this are not counted. */
 const BYTES_MAX = 256 * 1024;
 
 export function rootOf({ conversation, info }: Omit<Found, 'log'>): string {
@@ -34,9 +40,10 @@ export async function fork(running: RunningCall, source: Found, to: { id: string
 }
 
 /**
- * Counts the different continuations of a family's first answer, and returns false from the fourth
- * on: so many mean that unrelated chats share the answer, as an example or a cached greeting.
- * Raft orders concurrent continuations.
+ * Decides whether a request that branches off at a conversation's first answer belongs to the same
+ * chat. Records each distinct continuation of that answer, and returns false from the fourth on: so
+ * many suggest that unrelated chats share the answer, as a few-shot example or a cached greeting.
+ * Concurrent requests agree on the first three, because Raft orders their writes.
  */
 export async function joinFamily(running: RunningCall, found: Found, request: AnchoredRequest) {
   const { conversation, info, log } = found;
@@ -64,9 +71,10 @@ export async function joinFamily(running: RunningCall, found: Found, request: An
 }
 
 /**
- * Digests the messages before the first stored answer among them. An erasure deletes `secret`, so
- * no digest gives erased text away. Release 0.2.0 used a salted SHA-256: if `counted` has that digest
- * of the messages, it is returned, so that they are not counted twice.
+ * Digest that identifies a continuation: its messages up to the first stored answer among them. It
+ * is keyed by `secret`, which an erasure deletes, so it cannot be used to guess erased text.
+ * Release 0.2.0 stored a salted SHA-256 instead. If `counted` has that form of the digest, it is
+ * returned, so that the continuation is not counted twice.
  */
 export function continuationDigest(
   secret: string,

@@ -21,7 +21,10 @@ import type { LogDigester } from './log-digest.ts';
 import type { Anchor } from './match-conversation.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
-/** Findings in order of preference. The search resumes only if one could not be stored. */
+/**
+ * The results of a search, in order of preference. The consumer asks for the next finding only if
+ * the previous one could not be stored.
+ */
 export type Findings = AsyncGenerator<PlannedTurn | Aside | Replay, void, void>;
 
 /** A conversation as it was read. */
@@ -47,25 +50,34 @@ export interface PlannedTurn extends Found {
   readonly previous?: Receipt | undefined;
   /** Set if the model gets the request's own history, and not the context's window. */
   readonly own?: {
-    /** After the plan, the log has exactly the request's messages. */
+    /** True if the log has exactly the request's messages once the plan is applied. */
     readonly isExact: boolean;
     /** The answer at which request and log line up, if the plan keeps the log before it. */
     readonly anchor?: Anchor;
-    /** The conversation whose window tells how much of the request fits. */
+    /** The conversation whose window decides which messages stay if the request is cut. */
     readonly conversation: StoredConversation;
   };
   /** Computes the index keys of the model's answer. Absent if the call names its conversation. */
   readonly fingerprintsOf?: ((answer: Answer) => AnswerKeys) | undefined;
-  /** Absent unless the next request may be compared with the log by a digest. */
+  /**
+   * Computes the digest that lets the next request skip reading the log (log-digest.ts). Absent if
+   * this turn does not qualify for a digest.
+   */
   readonly logDigestOf?: LogDigester | undefined;
   /** The conversation was matched, not named. If it is gone, the search continues. */
   readonly isGuess?: boolean;
-  /** The revision of the settings, if they came from a stale read. The write checks it. */
+  /**
+   * Set if the plan is based on a stale read: the revision of the settings that was read. The write
+   * is refused if the revision has changed.
+   */
   readonly ifRevision?: number;
 }
 
 interface AnswerKeys extends Pick<Ending, 'marks'>, Pick<Receipt, 'chain'> {
-  /** Stored only if the answer has several choices. */
+  /**
+   * Digests of the request's history and system prompt. They are stored only if the answer has
+   * several choices (taken-choice.ts).
+   */
   readonly asked?: Pick<Choices, 'history' | 'prompt'>;
 }
 
@@ -81,8 +93,9 @@ export interface Replay extends Pick<Found, 'conversation'> {
 }
 
 /**
- * Identifies a call in its draft. Equal bodies with different keys are different calls. The caller
- * is marked under the context's `checksum_key`, which any erasure deletes.
+ * The fields that are stored in a call's draft, so that a retry can recognise its own first
+ * attempt. Equal bodies with different Idempotency-Keys are different calls. The caller is stored
+ * as an HMAC under the context's `checksum_key`, which any erasure deletes.
  */
 export function attemptOf(call: Turn, checksumKey = ''): Pick<Beginning, 'request' | 'caller'> {
   const { person } = call.from;

@@ -1,7 +1,8 @@
 /**
  * Fingerprints: the hashes by which a request finds its conversation. The store, which calls them
- * marks, indexes a conversation's first answer and its newest ones by them. A later request with
- * such an answer computes the same. There are three, because programs change their histories:
+ * marks, indexes a conversation's first answer and its newest answers by them. A later request that
+ * repeats such an answer computes the same hashes. There are three kinds, because programs change
+ * their histories:
  *
  *   fingerprint    hashes                                  still matches if the program
  *   exact          the system prompt, the messages         changes nothing
@@ -14,7 +15,8 @@
  * question (taken-choice.ts).
  *
  * Messages are hashed by their keys (plan/history.ts), so their JSON layout does not matter.
- * Fingerprints are stored: a change to what is hashed loses the existing conversations.
+ * Fingerprints are stored: after a change to what is hashed, requests would no longer find the
+ * existing conversations.
  */
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { LruCache } from '../../base/lru-cache.ts';
@@ -28,28 +30,40 @@ import { audioId, bareAudioId } from '../plan/spoken-answers.ts';
 
 const FINGERPRINT_CHARS = 22;
 const CHAIN_CHARS = 8;
-/** Minimum lengths. Shorter texts, such as "Done.", are equal in many conversations. */
+/**
+ * Minimum lengths for a text to identify a conversation. Shorter texts, such as "Done.", occur in
+ * many conversations.
+ */
 const DISTINCTIVE = { answerChars: 32, historyChars: 64 };
 /** `answerOnly` joins a short answer with those before it, up to this many in all. */
 const JOINED_ANSWERS_MAX = 4;
 /** A request is looked up by this many of its newest answers, and by its first. */
 const NEWEST_MAX = 3;
 /**
- * A Checkpoint leaves out this many of the newest answers. It is found by the request's bytes, and
- * programs move `cache_control` among these answers.
+ * Number of newest answers that a Checkpoint does not cover. A checkpoint matches only identical
+ * request bytes, and programs move `cache_control` among these answers from call to call.
  */
 const UNSETTLED = 2;
-/** A question's fingerprint only proposes answers, so it need not hash a long text. */
+/**
+ * Only this many characters of a question are hashed. Its fingerprint merely selects candidate
+ * answers, which taken-choice.ts then verifies.
+ */
 const QUESTION_CHARS = 256;
 const ROLE = 'assistant: ';
 const ITEM = 'item: ';
 
 export interface Fingerprints {
-  /** Equals `spoken` if the request has only the id of the answer's audio. */
+  /**
+   * Hash of the system prompt, the history and the answer. If the request has only the id of the
+   * answer's audio, it hashes that id instead, and so matches the stored `spoken`.
+   */
   readonly exact: string;
-  /** Null if the answer is too short, even when joined with earlier ones. */
+  /** Hash of the answer alone. Null if it is too short, even when joined with earlier answers. */
   readonly answerOnly: string | null;
-  /** Hashes the id of the answer's last item if the history is short; null without an id. */
+  /**
+   * Hash of the history before the answer. If that history is too short to be distinctive, it
+   * hashes the id of the answer's last item instead, and is null if there is no such id.
+   */
   readonly beforeAnswer: string | null;
   /** `answerOnly` of the model's own words, if the request supplied the answer's beginning. */
   readonly afterPrefill?: string | null;
@@ -72,7 +86,7 @@ export interface SentAnswer extends Fingerprints {
   readonly end: number;
 }
 
-/** The keys of an answer, or of the messages between two answers. */
+/** Consecutive messages of one side, as item keys: an answer, or all between two answers. */
 interface Run {
   readonly isAnswer: boolean;
   readonly keys: string[];
@@ -87,12 +101,12 @@ interface AnswerDigest {
 }
 
 /**
- * Cached state of a hasher just before an answer. A large request that has the same bytes up to
- * there resumes from it, and parses only its later messages. It is found by the label of those
- * bytes, and confirmed by their digest.
+ * Cached state of a HistoryHasher just before an answer. A large request that begins with the same
+ * bytes resumes from it, and parses only its later messages. The cache is keyed by a label of those
+ * bytes (`Prefixes.label`), and a hit is verified by their digest.
  */
 export interface Checkpoint {
-  /** Of the request's bytes up to there. */
+  /** Digest of the request's bytes up to the checkpoint. */
   readonly digest: string;
   readonly answers: readonly SentAnswer[];
   readonly history: Hash;
@@ -110,7 +124,7 @@ interface CheckpointLookup {
 export class HistoryHasher {
   /** The answers to look up, newest first. */
   readonly answers: SentAnswer[] = [];
-  /** The fingerprint of the request's last message; undefined if that begins the answer. */
+  /** Fingerprint of the request's last message. Undefined if that is the assistant's: a prefill. */
   readonly question: string | undefined;
   readonly #scope: string;
   readonly #prompt: string;
@@ -118,7 +132,10 @@ export class HistoryHasher {
   #chars = 0;
   /** The newest answers, oldest first. */
   #recent: AnswerDigest[] = [];
-  /** A prefill is a request's last message if it begins the answer. `before` hashes all others. */
+  /**
+   * Set if the request ends with a prefill: the first words of the answer, which the model
+   * continues. `before` hashes the request without the prefill.
+   */
   readonly #prefill?: { readonly parts: ItemMessage['parts']; readonly before: HistoryHasher };
 
   /** `scope` is part of every fingerprint, so requests never match across scopes. */
@@ -140,7 +157,8 @@ export class HistoryHasher {
     this.question = this.#questionFingerprint(runs.at(-1));
     const [newest] = this.answers;
     if (newest?.end !== messages.length || runs.at(-1)?.keys.length !== 1) return;
-    // A prefill must not match a stored answer to the same history, as a rewritten one would.
+    // Drop the prefill's `beforeAnswer`. It would match any stored answer to the same history, as
+    // if the program had rewritten that answer.
     this.answers[0] = { ...newest, beforeAnswer: null };
     const before = new HistoryHasher(scope, messages.slice(0, -1));
     this.#prefill = { parts: messages.at(-1)?.parts ?? [], before };
@@ -175,7 +193,8 @@ export class HistoryHasher {
 
   /**
    * Resumes from the newest cached checkpoint, and returns the number of messages after it. If that
-   * one is of other bytes, older ones are not tried: each would hash the request again.
+   * checkpoint's digest does not match the request, older checkpoints are not tried, because each
+   * try would hash the request's bytes again.
    */
   #resume({ cache, api, prefixes }: CheckpointLookup): number | undefined {
     const name = this.#fingerprint(api, this.#prompt);
@@ -279,7 +298,10 @@ export class HistoryHasher {
   }
 }
 
-/** The fingerprints as keys of the index. The store keeps three, so a prefill may displace `exact`. */
+/**
+ * The fingerprints as index keys, in order of priority. The store keeps three keys per answer, so
+ * `exact` is dropped if an answer with a prefill has all four.
+ */
 export function indexKeysOf(fingerprints: Fingerprints): string[] {
   const { exact, answerOnly, beforeAnswer, afterPrefill = null, spoken } = fingerprints;
   if (spoken !== undefined)
@@ -288,8 +310,9 @@ export function indexKeysOf(fingerprints: Fingerprints): string[] {
 }
 
 /**
- * The only index key of a detached exchange: one that is stored without its history (in-app.ts). It
- * equals no fingerprint, so no request continues that conversation.
+ * The only index key of a detached exchange: a question and answer that are stored without their
+ * history (in-app.ts). The key equals no fingerprint, so no later request is appended to that
+ * incomplete conversation.
  */
 export function detachedKeyOf({ exact, answerOnly, beforeAnswer, chain }: Fingerprints): string {
   return `+${beforeAnswer ?? exact}${answerOnly ?? chain}`;

@@ -16,9 +16,9 @@
  *   Q1 A1 Q2    A1 is in C, and ends it     rule 1: append                    Q1 A1 Q2 A2
  *   Q1 A1 Q3    A1 is in C, before Q2 A2    rule 2: rewind to A1, append      Q1 A1 Q3 A3
  *
- * In the third, the user has edited Q2. A regeneration, Q1 A1 Q2 again, replaces A2 in the same way.
- * Had two exchanges followed A1, C would stay as it is, and Q3 would go to a fork of it. The fork
- * names C as its `root_context`: they are one family.
+ * In the third, the user has edited Q2. A regeneration, Q1 A1 Q2 again, replaces A2 in the same
+ * way. Had two exchanges followed A1, C would stay as it is, and Q3 would go to a fork of it. The
+ * fork names C as its `root_context`: they are one family.
  *
  * The model gets the request's own history, so a missed match costs only a second copy of the
  * messages. For the same reason, a call never waits for another one in its conversation.
@@ -54,7 +54,7 @@ import { withChoice } from './taken-choice.ts';
 
 /** Most messages of a request that are copied when its conversation is busy. */
 const COPIED_MAX = 32;
-/** Plans that a call makes for its match before it treats that conversation as busy. */
+/** Number of times a call plans in its matched conversation before it treats it as busy. */
 const TRIES_MAX = 3;
 
 export class AppSearch {
@@ -80,7 +80,8 @@ export class AppSearch {
     try {
       yield* this.#call.isAside ? this.#findForAside() : this.#findForTurn();
     } catch (error) {
-      // A match is only in the archive, which cannot be read. A new conversation will do.
+      // Ignore the error only if a match is in the archive and the archive cannot be read. The call
+      // then falls back to a new conversation.
       nullIfUnreadable(error);
     }
     if (!this.#call.isAside) return yield this.#newInFamily();
@@ -104,8 +105,8 @@ export class AppSearch {
     if (newest === undefined) return;
     // Fast path for nearly all calls: rule 1 from stale reads, without asking a leader.
     const known = await this.#scope.lookUpLast(newest.exact);
-    // It is skipped if writes may be refused. Without a quorum a linearizable read fails cleanly,
-    // whereas the outcome of a write stays unknown.
+    // Skip the fast path if writes may be refused. Without a quorum a linearizable read fails
+    // cleanly, whereas the outcome of a write stays unknown.
     const matches = this.#running.parts.mayRefuseWrites() ? [] : exactMatches(newest, known);
     const local = (await this.#appendTo(matches, 'stale').next().catch(nullIfRefused))?.value;
     if (local?.kind === 'turn' && local.info !== null && isPlainTurn(local))
@@ -116,7 +117,8 @@ export class AppSearch {
     // Full lookup, by every fingerprint.
     const hits = await this.#scope.lookUpAll();
     const match = await this.#scope.confirmedMatch(hits);
-    // The answers during an outage were not stored.
+    // Continue from the newest answer that the store knows. The request may have later answers that
+    // were given during an outage of the store, and never stored.
     const last = newestKnown(answers, hits) ?? newest;
     yield* this.#appendTo(
       exactMatches(last, hits).filter(({ context }) => context !== match?.context),
@@ -126,9 +128,10 @@ export class AppSearch {
   }
 
   /**
-   * Gives the anonymous conversation in which the chat began before the sign-in to the user, so
-   * that erasing the user erases it too. It must be the only one with exactly this history, and
-   * end with it. The call itself still begins a new conversation.
+   * Handles a chat that began before its user signed in: assigns the anonymous conversation to the
+   * user, so that erasing the user erases it too. That conversation must be the only one with
+   * exactly the request's history, and must end with it. The call itself is still stored in a new
+   * conversation.
    */
   async #claimAnonymous(): Promise<void> {
     const { owner, from } = this.#call;
@@ -145,11 +148,13 @@ export class AppSearch {
     const info = await this.#scope.conversation(hit.context).info();
     if (info?.metadata['user_id'] || info?.retained?.['user_id']) return;
     const { store } = this.#running.parts;
-    // Without a session, one answer is no proof: it may be a greeting that all visitors get. Such a
-    // claim sets no user_id, which recall would follow, and ends if the conversation goes on.
+    // Without a session, a single matching answer is no proof: it may be a greeting that all
+    // visitors get. The claim is then only noted for erasure, and lapses if the conversation goes
+    // on. It sets no user_id, because recall would then treat the messages as this user's.
     const isGuess = this.#hasher.answers.length < 2 && !session_id;
     const claim = async () => {
-      // A user_id would also give her the words of those who share it.
+      // A shared conversation gets no user_id either: that would make the other participants'
+      // messages this user's too.
       if (isGuess || info?.shared) await store.noteHistory(hit.context, hit.seq, from);
       else await store.patchMetadata(hit.context, { user_id }, from);
     };
@@ -197,7 +202,10 @@ export class AppSearch {
     }
   }
 
-  /** The messages to store in `context` (null: a new one), with copies from others marked. */
+  /**
+   * The request's messages, for storing in `context` (null: a new conversation). Those that another
+   * conversation already has are flagged as copies.
+   */
   #messagesFor(context: string | null): readonly SentMessage[] {
     const elsewhere = this.#scope.hits.filter((hit) => hit.context !== context);
     if (elsewhere.length === 0) return this.#messages;
@@ -238,7 +246,8 @@ export class AppSearch {
     const { conversation, anchor, last } = found;
     const id = this.#scope.newContextId(`fork of ${conversation.context}`);
     await fork(this.#running, found, { id, atSeq });
-    // The first attempt of this call may have added its answer.
+    // Search beyond the fork's last message: on a retry the fork exists already, and the first
+    // attempt may have appended its question and answer after the anchor.
     const count = this.#messages.length - anchor.answer.end + NEAR_MESSAGES;
     const copy = (await this.#scope.conversation(id).logEnd(count)).messages.findLast(
       (each) =>
@@ -249,10 +258,10 @@ export class AppSearch {
   }
 
   /**
-   * Stores the turn in a new conversation of the family, because the matched one is busy. A short request
-   * is copied whole. Copies of a long one would grow quadratically, so only its new exchange is
-   * stored, detached from the history. The chat's next request repeats that exchange, and so adds
-   * it to the original conversation.
+   * Stores the turn in a new conversation of the family, because the matched one is busy. A short
+   * request is copied whole. Copies of a long one would grow quadratically, so only its new
+   * exchange is stored, detached from the history. The chat's next request repeats that exchange,
+   * and so adds it to the original conversation.
    */
   async #newDetached(found: Anchored) {
     const { conversation, log, last } = found;
@@ -270,7 +279,10 @@ export class AppSearch {
     });
   }
 
-  /** Rule 3. The new conversation joins the family that has had its history, if only one has. */
+  /**
+   * Rule 3. If the conversations that best match the request's history all belong to one family,
+   * the new conversation joins that family.
+   */
   async #newInFamily() {
     const reads = longestHistoryMatches(this.#hasher.answers, this.#scope.hits).map(
       async (context) => {
@@ -311,7 +323,10 @@ export class AppSearch {
   }
 }
 
-/** A closure made in the class would keep all messages in memory while the model answers. */
+/**
+ * Returns the function that computes the index keys of the model's answer. It is outside the class
+ * because a closure over `this` would keep all messages in memory while the model answers.
+ */
 function fingerprinting(hasher: HistoryHasher, hasHistory: boolean): PlannedTurn['fingerprintsOf'] {
   return ({ messages, choices }) => {
     const own = hasher.answeredBy(messages);

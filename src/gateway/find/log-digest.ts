@@ -1,11 +1,12 @@
 /**
- * Spares a call at a context's URL the reading of a long log. If a request had the whole log, the
- * receipt of its answer gets a digest of that history (fingerprints.ts) and of the context's version.
- * The next request computes the digest from its own history and the present version.
+ * Log digests let a call at a context's URL skip reading a long log. If a request contained the
+ * whole log, the receipt of its answer stores a digest of that history (fingerprints.ts) and of the
+ * context's version. The next request computes the same digest from its own history and the current
+ * version.
  *
- * Every edit, removal and rewind makes a version, so equal digests mean that the log is the
- * request's beginning. Otherwise the call compares the messages, and its answer gets a new digest.
- * The digest is keyed by `checksum_key`, which any erasure deletes.
+ * Every edit, removal and rewind raises the version, so equal digests prove that the log is a
+ * prefix of the request. Otherwise the call compares the messages, and its answer gets a new
+ * digest. The digest is keyed by `checksum_key`, which any erasure deletes.
  */
 import type { ContextInfo } from '../../service/index.ts';
 import { hmac } from '../end/hmac.ts';
@@ -20,11 +21,14 @@ import type { Answer } from '../protocols/protocol.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { HistoryHasher } from './fingerprints.ts';
 
-/** A shorter log is cheap to read. */
+/** Requests with fewer messages use no digest, because a short log is cheap to read. */
 const MESSAGES_MIN = 64;
 const DIGEST_CHARS = 16;
 
-/** Call it once. `turn.version`: after the question was stored. */
+/**
+ * Computes the log digest for an answer's receipt. Call it only once, because it advances the hash.
+ * `turn.version` is the context's version after the question was stored.
+ */
 export type LogDigester = (
   answer: Answer,
   turn: { readonly version: number; readonly recording: Recording },
@@ -36,7 +40,10 @@ interface LogState {
   readonly length: number;
 }
 
-/** Keeps no messages, because it lives while the model answers. */
+/**
+ * Checks and computes the log digests of one call. It lives until the model has answered, so it
+ * holds only hash state and no messages, to save memory.
+ */
 export class LogDigests {
   readonly #context: string;
   readonly #hasher: HistoryHasher;
@@ -49,7 +56,7 @@ export class LogDigests {
   ): LogDigests | null {
     if (messages.length < MESSAGES_MIN) return null;
     if (call.mode === 'new' || call.previous !== null) return null;
-    // Only the log has the content of these.
+    // A message that has only an item id or an audio id must be filled in from the log.
     if (messages.some((message) => namedId(message) ?? bareAudioId(message))) return null;
     const lookup = {
       cache: parts.checkpoints,
@@ -64,7 +71,10 @@ export class LogDigests {
     this.#hasher = hasher;
   }
 
-  /** Null unless the request is the whole log and a new question. */
+  /**
+   * Compares the request with the digest in the log's last receipt. Null unless the request
+   * consists of the whole log followed by a new question.
+   */
   match({ version, checksum_key: key }: ContextInfo, log: LogEnd): LogMatch | null {
     const [newest] = this.#hasher.answers;
     const stored = receiptOf(log.messages.at(-1))?.log;
@@ -74,7 +84,10 @@ export class LogDigests {
     return digest === stored.digest ? { end: newest.end, logLength: stored.length } : null;
   }
 
-  /** Undefined if the plan leaves a log that differs from the request. */
+  /**
+   * Returns the function that digests the log once the answer is known. Undefined if the log will
+   * differ from the request after the plan.
+   */
   digester(info: ContextInfo | null, plan: WritePlan): LogDigester | undefined {
     const { logLength } = plan;
     if (logLength === undefined) return undefined;
@@ -82,9 +95,11 @@ export class LogDigests {
     const plannedVersion = (info?.version ?? 0) + changes;
     return ({ messages, choices }, { version, recording }) => {
       const [key] = recording.keys;
-      // The reply to a repeated command counts what others have changed since.
+      // If the command was retried, its reply may report a version that includes other clients'
+      // writes. The log then need not equal the request, so no digest is stored.
       if (key === undefined || version !== plannedVersion) return undefined;
-      // The hash shows neither other choices, nor reasoning that ends an answer.
+      // The history hash covers neither alternative choices nor reasoning at the end of an answer.
+      // Such answers get no digest, and the next request is compared with the log itself.
       if (choices !== undefined || itemKeysOf(messages.slice(-1)).length === 0) return undefined;
       const { chain } = this.#hasher.answeredBy(messages);
       const length = logLength + messages.length;
@@ -93,7 +108,10 @@ export class LogDigests {
     };
   }
 
-  /** It includes the context, because a fork has the same receipts and its own versions. */
+  /**
+   * The digest includes the context id, because a fork copies the receipts of its source but counts
+   * its own versions.
+   */
   #digest(key: string, { chain, version, length }: LogState): string {
     const state = JSON.stringify([this.#context, chain, version, length]);
     return hmac(key, state).toString('base64url').slice(0, DIGEST_CHARS);

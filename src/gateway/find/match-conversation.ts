@@ -10,7 +10,10 @@ import type { LogEnd } from '../plan/log-changes.ts';
 import { detachedKeyOf, indexKeysOf, type SentAnswer } from './fingerprints.ts';
 
 const EXACT_MATCHES_MAX = 4;
-/** A shorter question may occur inside another one by chance. */
+/**
+ * Minimum length for a question to match as a substring of another question. A shorter text may
+ * occur there by chance.
+ */
 const WRAPPED_CHARS_MIN = 8;
 
 /** A point where request and log line up: an answer of the request, and its last seq in the log. */
@@ -32,8 +35,8 @@ export interface Candidate {
 
 /**
  * Conversations that have had exactly the history up to this answer, first those that still end
- * with it. If two chats have equal histories, a request may take either conversation. No text is
- * mixed, and the other chat's next request takes the one that is left.
+ * with it. If two chats have equal histories, a request may take either conversation. That is
+ * harmless: their contents are equal, and the other chat's next request takes the remaining one.
  */
 export function exactMatches(answer: SentAnswer, hits: readonly MarkHit[]): Candidate[] {
   const equal = hits.filter(({ mark }) => mark === answer.exact);

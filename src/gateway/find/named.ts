@@ -1,10 +1,10 @@
 /**
  * Plans a call whose context is known: by its URL, a header or a previous response, or as a new id.
- * Turns of one conversation run one at a time, so it first waits for an answer that is being
- * written. If a plan cannot be stored, it reads the log and plans again.
+ * Turns of one conversation run one at a time, so the call first waits for any answer that is being
+ * written. If a plan cannot be stored, the log is read again for a new plan.
  *
- * The first plan reads this node's replica without a barrier, and counts only if it is a plain turn
- * (plain-turn.ts). All later plans begin with a linearizable read.
+ * The first plan uses a stale read of this node's replica, and is proposed only if it is a plain
+ * turn (plain-turn.ts). All later plans begin with a linearizable read.
  */
 import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import { stringFrom } from '../../base/json.ts';
@@ -47,7 +47,11 @@ interface Search {
   readonly digests: LogDigests | null;
 }
 
-/** The context when the request arrived. Later erasures refuse it, and a later retry may answer it. */
+/**
+ * The context's state when the request arrived. An erasure after `version` makes the store refuse
+ * the call. An answer after `last_seq` may be that of a retry which has overtaken the call, and is
+ * then replayed (plan/retries.ts).
+ */
 type Arrival = Pick<ContextInfo, 'version' | 'last_seq'>;
 
 type Decision =
@@ -101,7 +105,10 @@ export async function* findNamed(running: RunningCall, context: string): Finding
   }
 }
 
-/** Without a quorum a linearizable read fails cleanly, whereas the outcome of a write stays unknown. */
+/**
+ * Whether the first plan may use a stale local read. Not if writes may be refused: without a quorum
+ * a linearizable read fails cleanly, whereas the outcome of a write stays unknown.
+ */
 function mayPlanLocally({ parts, call }: RunningCall, context: string): boolean {
   if (call.destination.kind === 'new') return false;
   return parts.store.reads.readsHere(context) && !parts.mayRefuseWrites();
@@ -116,11 +123,13 @@ interface FirstReads {
 }
 
 /**
- * The local read may be older than the request's arrival, and the linearizable one newer, since a
- * refused plan may lie between them. If they differ, the times of the changes decide.
+ * Reconstructs the context's state at the request's arrival from two reads. The local read may be
+ * older than the arrival. The linearizable read may be newer, since a refused plan may lie between
+ * the two. If they differ, the times of the last erasure and append decide which to use.
  *
- * This node's cluster time trails the leader's by at most the delay of a link (transport/clock.ts),
- * and a commit takes a round trip. So a change that was acknowledged before the arrival counts as earlier.
+ * Comparing these times is safe: this node's cluster time trails the leader's by at most the delay
+ * of a link (transport/clock.ts), and a commit takes a round trip. So a change that was
+ * acknowledged before the arrival always has an earlier time.
  */
 async function arrivalOf(
   conversation: StoredConversation,
@@ -135,7 +144,10 @@ async function arrivalOf(
   };
 }
 
-/** Only reads, so `info` may be stale. Null `info`: the context is still to be created. */
+/**
+ * Chooses the call's next step. It writes nothing, so `info` may be stale. `info` is null if the
+ * context does not exist yet.
+ */
 async function decide(
   { call, conversation, messages, digests }: Search,
   info: ContextInfo | null,
@@ -185,7 +197,10 @@ function assertUsable(call: ModelCall, context: string, info: ContextInfo | null
   if (info !== null && !call.isShared) assertOwn(context, info, call);
 }
 
-/** Reads as much of the log as the request may repeat, or only its end if a digest shows the rest. */
+/**
+ * Reads as many messages of the log as the request may repeat. If a digest proves that the request
+ * begins with the whole log (log-digest.ts), only the last few are read.
+ */
 async function readLog(
   { conversation, info }: Omit<Found, 'log'>,
   messages: readonly SentMessage[],
@@ -196,10 +211,12 @@ async function readLog(
   if (digests !== null) {
     const log = await conversation.logEnd(SLACK);
     const match = digests.match(info, log);
-    // A longer prompt moves all messages of a short log.
+    // If the request has more system messages than the log, a short log is stored again behind the
+    // new prompt (`withLongerPrompt`). That needs all its messages, so the digest is not enough.
     const hasLongerPrompt = promptOf(messages).length > log.prompt.length;
     const mayMove = hasLongerPrompt && (match?.logLength ?? 0) <= MESSAGES_MAX;
-    // A log beyond `count` is not planned as a whole one.
+    // The read below would not reach the start of a log that is longer than `count`, so the plan
+    // would not treat it as whole. A digest match must not change that.
     if (match !== null && !mayMove && match.logLength < count) return { log, match };
   }
   return { log: await conversation.logEnd(count) };
@@ -223,7 +240,9 @@ async function waitForAnswer(
   }
 }
 
-/** Throws ApiError context_not_found if the context has another application or user than the call. */
+/**
+ * Throws ApiError context_not_found if the context has another application or user than the call.
+ */
 function assertOwn(context: string, { metadata }: ContextInfo, { owner }: ModelCall) {
   const differs = (name: string, stored: unknown) =>
     name in owner && !['', owner[name]].includes(stringFrom(stored ?? ''));

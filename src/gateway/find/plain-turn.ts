@@ -1,6 +1,7 @@
 /**
- * Decides which turn may be proposed from a stale read. Its `call_begin` must check all that the
- * plan has read. Nothing that was read reaches the model or the program before that.
+ * Decides which turns are "plain": safe to plan from a stale read of the local replica. This is
+ * safe because the `call_begin` command verifies everything that the plan has read, and nothing
+ * that was read reaches the model or the program before the command succeeds.
  *
  *   the plan has read                        `call_begin` checks
  *   the current messages and their receipts  the version, which a restored context never reuses
@@ -9,19 +10,23 @@
  *   no answer with its Idempotency-Key       the keys
  *   `checksum_key`                           that no erasure has deleted it
  *
- * Any other outcome, and a refusal of the command, is planned again from a linearizable read. Only
- * after a lost reply is a refusal for an erasure final: the erasure may have taken the call's own question.
+ * If the plan is not a plain turn, or the command is refused, the call is planned again from a
+ * linearizable read. The exception is a command that was resent after a lost reply and is then
+ * refused because of an erasure. That refusal is final: the first send may have stored the
+ * question, and a new plan would store the erased text again.
  */
 import type { CallSettings } from '../plan/settings.ts';
 import type { PlannedTurn } from './finding.ts';
 
-/** Whether the turn adds messages to the end of a log, and takes nothing back. */
+/** Whether the turn only appends messages to the log, so that a stale read is enough to plan it. */
 export function isPlainTurn(turn: PlannedTurn): boolean {
-  // An erasure of removed messages makes no version, and such a turn reads them.
+  // A turn after a rewind reads removed messages. Erasing those does not raise the version, so
+  // `call_begin` could not detect that the read was stale.
   if (followsRewind(turn)) return false;
-  // A retry that ends its first attempt must know whose draft that is.
+  // A retry that replaces its first attempt's draft needs a current read of who owns the draft.
   if (turn.replaces !== undefined) return false;
-  // Without a new version, the read of the window would not wait for the turn's own write.
+  // The window is later read at the version that this turn produces. A turn without messages
+  // produces no new version, so that read would not wait for the turn's own write.
   return turn.plan.messages.length > 0;
 }
 
@@ -31,7 +36,11 @@ export function followsRewind({ plan, log, info }: PlannedTurn): boolean {
   return plan.rewindTo !== null || (info?.last_seq ?? 0) > (newest?.seq ?? 0);
 }
 
-/** Whether the turn adds labels. They depend on the context's owner, which no revision covers. */
+/**
+ * Whether the turn adds labels (application, user or session) to the context's metadata. That needs
+ * a linearizable read: the labels depend on the context's owner, which can change without a new
+ * revision of the settings.
+ */
 export function addsLabels({ change }: CallSettings): boolean {
   return change?.metadataPatch !== undefined;
 }

@@ -19,14 +19,14 @@ import { isSystem, PROMPT_MAX, promptOf, type LogEnd } from '../plan/log-changes
 import type { Answer, Window } from '../protocols/protocol.ts';
 import { receiptOf } from '../end/receipt.ts';
 
-/** Messages of a first page. Further pages grow to MESSAGES_MAX. */
+/** Size of the first page when searching for a response. Later pages grow to MESSAGES_MAX. */
 const FIRST_PAGE = 16;
-/** Nearly all system prompts have at most so many messages. */
+/** Default guess for a system prompt's length in messages. Nearly all prompts are within it. */
 const SHORT_PROMPT = 3;
 
 export const EMPTY_LOG: LogEnd = { prompt: [], messages: [], isWhole: true };
 
-/** For `catch`: null if a conversation that a search has proposed cannot be used. */
+/** A `catch` handler for a candidate conversation: returns null if it is gone or unreadable. */
 export const nullIfGone = nullOn(
   'context_not_found',
   'context_purged',
@@ -39,7 +39,10 @@ export class StoredConversation {
   readonly context: string;
   readonly #reads: ContextService['typed'];
   readonly #windows: Reading['windows'];
-  /** Once a version is known, any replica that has it may answer. */
+  /**
+   * Options for all reads. They are linearizable until a version of the context is known. From then
+   * on, any replica that has reached that version may answer.
+   */
   #reading: Reading;
 
   constructor(
@@ -62,7 +65,10 @@ export class StoredConversation {
     return info;
   }
 
-  /** Null if the context is gone, or the replica that answers is of the previous release. */
+  /**
+   * The times of the last erasure and the last append. Null if the context is gone, or if the
+   * replica that answers runs the previous release.
+   */
   changeTimes() {
     return this.#reads
       .changeTimes(this.context, this.#reading.freshness)
@@ -74,7 +80,10 @@ export class StoredConversation {
     this.#reading = { ...this.#reading, freshness: { afterVersion: version } };
   }
 
-  /** `isPolling`: drafts change no version, so each poll must ask the leader. */
+  /**
+   * The answers that are being written. With `isPolling` the read is linearizable: opening or
+   * ending a draft need not raise the version, so a read by version could stay stale.
+   */
   openDrafts({ isPolling = false } = {}) {
     return this.#reads.openDrafts(
       this.context,
@@ -88,14 +97,15 @@ export class StoredConversation {
    */
   async logEnd(count: number, promptLength = SHORT_PROMPT): Promise<LogEnd> {
     const { messages, isWhole, mayHaveFiles } = await this.#newest(count);
-    // The prompt is compared with its files, the other messages without.
+    // The system prompt is compared including file contents, so it is read again with its files
+    // inline if it may have any. The other messages are compared without file contents.
     const prompt = isWhole && !mayHaveFiles ? promptOf(messages) : await this.#prompt(promptLength);
     const promptEnd = prompt.at(-1)?.seq ?? 0;
     const others = messages.filter(({ seq }) => seq > promptEnd);
     return { prompt, messages: others, isWhole: isWhole || others.length < messages.length };
   }
 
-  /** `budgetTokens` null: the context's budget. */
+  /** Reads the context's window. If `budgetTokens` is null, the context's own budget applies. */
   window(
     format: WindowFormat,
     budgetTokens: number | null = null,
@@ -108,7 +118,10 @@ export class StoredConversation {
     });
   }
 
-  /** The removed ones among the last MESSAGES_MAX messages; none if they are in an archive that is down. */
+  /**
+   * The removed messages among the last MESSAGES_MAX seqs. Empty if they are in the archive and the
+   * archive is down.
+   */
   async removedMessages(lastSeq: number): Promise<StoredMessage[]> {
     const fromSeq = Math.max(1, lastSeq + 1 - MESSAGES_MAX);
     const page = this.#page({ fromSeq, limit: MESSAGES_MAX, files: 'links', all: true });
@@ -118,13 +131,13 @@ export class StoredConversation {
     );
   }
 
-  /** Null unless the message is current. */
+  /** The message at `seq`. Null if there is none, or it was removed. */
   async message(seq: number): Promise<StoredMessage | null> {
     const [found] = (await this.#tail({ toSeq: seq, limit: 1, files: 'links' })).messages;
     return found?.seq === seq ? found : null;
   }
 
-  /** Null if the message was erased. */
+  /** The message at `seq`, even if it was removed. Null if it was erased. */
   async removedMessage(seq: number): Promise<StoredMessage | null> {
     return (await this.#currentOrRemoved(seq, seq)).at(0) ?? null;
   }
@@ -142,7 +155,8 @@ export class StoredConversation {
       last.replaced_at_version === undefined
         ? (await this.#tail({ toSeq: last.seq, limit: count, files: 'inline' })).messages
         : await this.#currentOrRemoved(last.seq - count + 1, last.seq);
-    // An answer without messages has an empty one for its receipt.
+    // An answer without output is stored as one empty message that only carries the receipt. Leave
+    // that placeholder out.
     const own = messages.filter(
       ({ parts, metadata = {} }) => parts.length > 0 || SPELLING in metadata,
     );
@@ -150,8 +164,9 @@ export class StoredConversation {
   }
 
   /**
-   * The request's fields that a response repeats, such as `tools`. One is missing if the answer that
-   * stored it was erased, or is in an archive that is down.
+   * Restores the request's fields that a response repeats, such as `tools`. A value may be stored
+   * in an earlier answer's receipt. The field is missing if that answer was erased, or is in an
+   * archive that is down.
    */
   async #echoOf(last: StoredMessage | undefined): Promise<JsonObject> {
     const members: Record<string, unknown> = {};
@@ -163,13 +178,16 @@ export class StoredConversation {
     return members;
   }
 
-  /** The first content of a message, even if it was removed. */
+  /** A message as it was before any edit, even if it was removed since. */
   async #first(fromSeq: number): Promise<StoredMessage | undefined> {
     const page = this.#page({ fromSeq, limit: 1, files: 'inline', all: true });
     return (await page.catch(nullIfUnreadable))?.messages[0];
   }
 
-  /** The last message of a response, and the seqs of its input and its output. Throws ApiError not_found. */
+  /**
+   * The last message of a response, and the seqs of its input and its output. Throws ApiError
+   * not_found.
+   */
   async response(id: string): Promise<{ last: StoredMessage; seqs: number[] }> {
     const place = placeOfResponse(id);
     let seqs: number[] = [];
@@ -182,7 +200,8 @@ export class StoredConversation {
         seqs.push(message.seq);
         const receipt = receiptOf(message);
         if (receipt?.head['id'] === id) return { last: message, seqs };
-        // Copies of older answers may come first: a new system prompt moves them.
+        // Another answer ends here, so the response's own messages start later. Older answers can
+        // come first because a longer system prompt makes a turn store them again.
         if (receipt !== undefined) seqs = [];
       }
       fromSeq = page?.nextSeq ?? null;
@@ -230,7 +249,10 @@ export class StoredConversation {
   }
 }
 
-/** A page of all messages lists the former contents of an edited message before its last one. */
+/**
+ * Keeps only the latest content of each message. A page read with `all` lists an edited message
+ * once for each content that it has had, oldest first.
+ */
 function lastContents(messages: readonly StoredMessage[]): StoredMessage[] {
   return messages.filter(({ seq }, i) => messages[i + 1]?.seq !== seq);
 }

@@ -1,7 +1,8 @@
 /**
- * Follows the choice that a program has taken, at an application's URL. The index has room for the
- * fingerprints of one choice, so an answer with several is also indexed by its question. Its receipt
- * then tells whether the request has one of them (plan/choices.ts).
+ * Finds the conversation at an application's URL when an answer had several choices, and the
+ * program may have continued with any of them. The index holds the fingerprints of only one choice,
+ * so such an answer is also indexed by its question. The answer's receipt then tells whether the
+ * request contains one of the choices (plan/choices.ts).
  */
 import { SPELLING } from '../../providers/index.ts';
 import type { MarkHit, StoredMessage } from '../../service/index.ts';
@@ -12,7 +13,10 @@ import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 import type { HistoryHasher, SentAnswer } from './fingerprints.ts';
 import { nullIfGone, type StoredConversation } from './stored-conversation.ts';
 
-/** Most answers to one question that are read. The nodes' index has no more; the archive's may. */
+/**
+ * Limit on the stored answers that are read for one question. The nodes' index never returns more,
+ * but the archive's index may.
+ */
 const READS_MAX = 32;
 
 interface ChoiceSearch {
@@ -23,7 +27,10 @@ interface ChoiceSearch {
   readonly conversationOf: (context: string) => StoredConversation;
 }
 
-/** The hits of `keys`, and those of the request's newest stored answer if that was one of several. */
+/**
+ * Looks up `keys` in the index. If the request's newest stored answer was one of several choices,
+ * adds the hits for that choice.
+ */
 export async function lookUpWithChoices(keys: readonly string[], search: ChoiceSearch) {
   const { hasher, messages, lookUp } = search;
   const questions = hasher.answers.map(({ end }) =>
@@ -40,7 +47,11 @@ export async function lookUpWithChoices(keys: readonly string[], search: ChoiceS
   return hits;
 }
 
-/** Turns hits of an answer's question into those that it would have if each choice were indexed. */
+/**
+ * Takes the index hits for the question before `answer`, and keeps those whose stored answer had
+ * `answer` among its choices. Returns them under the fingerprints of `answer`, as if that choice
+ * had been indexed itself.
+ */
 async function hitsOfChoice(
   answer: SentAnswer,
   hits: readonly MarkHit[],
@@ -61,7 +72,10 @@ async function hitsOfChoice(
   return (await Promise.all(reads)).flat();
 }
 
-/** The stored answer with another choice as its content. An edit keeps its seq, to which the index leads. */
+/**
+ * Builds the edit that replaces a stored answer's content by the choice that the program took. An
+ * edit keeps the message's seq, so the index entries that point to it stay valid.
+ */
 export function withChoice(stored: StoredMessage, choice: SentMessage, answer: SentAnswer) {
   const [spoken = choice] = withTranscripts([stored], [choice]);
   const { role, parts, metadata: spelling } = withSpelling(spoken);
