@@ -1,4 +1,7 @@
-/** Fits a context to the model of a request: its budget is the model's size, less the answer and the tools. */
+/**
+ * Derives a context's token budget from the request's model: the model's size (its context window),
+ * minus the tokens for the answer and the tools.
+ */
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { ModelFit } from '../../contexts/index.ts';
@@ -19,16 +22,22 @@ export interface FitCause {
 }
 
 const ANSWER_TOKENS_MAX = 16_384;
-/** A request that names no length for its answer leaves it this share of the size. */
+/** Share of the model's size reserved for the answer if the request sets no output limit. */
 const ANSWER_SHARE = 1 / 6;
 export const CHARS_PER_TOKEN = 4;
 const MODEL_CHARS_MAX = 256;
-/** A budget that differs by less than this share stays, so that instructions with a date change none. */
+/**
+ * The stored budget is kept if the new one differs by at most this fraction. Otherwise small
+ * changes, such as a date in the instructions, would rewrite the settings.
+ */
 const SLACK = 0.02;
-/** Factor on the budget if the provider shortens the history itself. */
+/** The budget is multiplied by this if the request asks the provider to shorten the history. */
 const EDITED_FACTOR = 4;
 const BUDGET_MAX = 100_000_000;
-/** The size of these models includes room for an answer, which their input may never use. */
+/**
+ * The advertised size of these models includes `tokens` that are reserved for the answer. The input
+ * can never use them, however short the answer is.
+ */
 const KEEPS_ROOM = { models: /(?:^|\/)gpt-[5-9]/, fromSize: 400_000, tokens: 128_000 };
 
 /** The size of the request's model, and the budget for it. `info` is null for a new context. */
@@ -41,19 +50,24 @@ export async function fitOf(
   const model = sizedName(request);
   const stored = storedFit(info);
   const kept = learntIn(stored, model);
-  // Another caller may reach a smaller host of the model, and a refusal costs less than a cut.
+  // A smaller size learnt from other calls applies only to an empty context, or once the model has
+  // refused this turn. Those calls may have reached a smaller host of the same model, and a refusal
+  // costs less than silently cutting a conversation.
   const mayShrink = isOfModel || info === null || info.last_seq === 0;
   const { tokens, source, learntAt } = await sizes.of(sizeKeyOf(request), kept, { mayShrink });
   const size = source === 'learnt' || source === 'listed' ? tokens : 0;
   const within = budgetWithin(tokens, request, info?.fixed_tokens ?? 0);
-  // A refusal shows that the provider frees too little, and the context then keeps the plain budget.
+  // The budget may exceed the model's size while the provider shortens the history itself. A
+  // refusal shows that the provider does not shorten it enough, so the normal budget applies. Later
+  // calls see that smaller budget in `stored`, and keep it.
   const mayExceed =
     !wasRefused && source !== 'default' && (stored?.budget ?? BUDGET_MAX) > 2 * within;
   const isEdited = mayExceed && request.protocol.isEditedByProvider(request.body.fields);
   const budget = isEdited ? EDITED_FACTOR * within : within;
   const fit = { model, size, learntAt, budget: Math.min(BUDGET_MAX, budget) };
   if (stored === null) return fit;
-  // A name that nobody knows may be mistyped, and must not cut a long conversation.
+  // An unknown model gets a default size. Its name may just be mistyped, so that guess must not
+  // lower the stored budget and cut a long conversation.
   const isTooVague = source === 'default' && fit.budget < stored.budget;
   const isNear = Math.abs(fit.budget - stored.budget) <= SLACK * fit.budget;
   return isTooVague || isNear ? { ...fit, budget: stored.budget } : fit;
@@ -90,14 +104,19 @@ function storedFit(info: ContextInfo | null): ModelFit | null {
   return { model, size: size ?? 0, learntAt: at === null ? 0 : Date.parse(at), budget };
 }
 
-/** The budget for a size. A context that has learnt its `fixedTokens` counts the tools itself. */
+/**
+ * The token budget for a model of `size` tokens. `fixedTokens` is the overhead per call, such as
+ * tools, that the context has learnt from usage reports. The context subtracts it from its budget
+ * itself, so it is added back here to avoid counting the tools twice.
+ */
 export function budgetWithin(
   size: number,
   { protocol, body }: Request,
   fixedTokens: number,
 ): number {
   const { answerTokens, fixedChars } = protocol.roomOf(body.fields);
-  // Some programs ask for more than any model gives.
+  // An output limit that does not fit the model is ignored: some programs ask for more tokens than
+  // any model gives.
   const isMeant = answerTokens !== null && answerTokens < size;
   const answer = isMeant ? answerTokens : Math.min(ANSWER_TOKENS_MAX, size * ANSWER_SHARE);
   const keepsRoom =
@@ -107,7 +126,8 @@ export function budgetWithin(
     : size - answer;
   const tools = fixedChars / CHARS_PER_TOKEN;
   const messages = input - tools;
-  // The fixed part gets half of a budget at most.
+  // The context subtracts at most half of its budget for `fixedTokens` (`countedBudget`), so add
+  // back no more than the messages' share.
   const budget = messages + Math.min(fixedTokens, tools, Math.max(0, messages));
   return Math.ceil(Math.min(BUDGET_MAX, Math.max(size / 4, budget)));
 }

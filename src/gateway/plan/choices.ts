@@ -1,6 +1,7 @@
 /**
- * Answers with several choices (`n` in Chat Completions). The log gets the first, and its receipt a
- * digest of each. The program's next request shows which one it has taken.
+ * Answers with several choices (`n` in Chat Completions). The log stores the first choice, and the
+ * answer's receipt stores a digest of every choice. The program's next request shows which choice
+ * it has taken.
  */
 import { hash } from 'node:crypto';
 import { invalid } from '../../base/validation.ts';
@@ -32,7 +33,10 @@ export function answerBefore<T extends ItemMessage>(messages: readonly T[], end:
   return messages.slice(start, end);
 }
 
-/** The choice in `answer`, if the log has another one. An answer that was edited since stays. */
+/**
+ * The message of `answer` that is one of the stored answer's choices, but not the choice that the
+ * log has. Undefined if the stored answer was edited since, so that the edit is not overwritten.
+ */
 export function otherChoice<T extends ItemMessage>(
   stored: ItemMessage | undefined,
   answer: readonly T[],
@@ -44,8 +48,9 @@ export function otherChoice<T extends ItemMessage>(
 }
 
 /**
- * The receipt has no calls of the other choices, so a result of one cannot be stored without its
- * answer. Throws ApiError invalid_request.
+ * Rejects a tool result whose call is in neither the log nor the request, after an answer with
+ * several choices. The call may be in a choice of which only a digest was stored, so the program
+ * must send that choice too. Throws ApiError invalid_request.
  */
 export function assertCallsKnown(
   log: readonly ItemMessage[],

@@ -15,7 +15,10 @@ import { audioId } from './spoken-answers.ts';
 
 type Copies = TurnWrite['copies'];
 
-/** A message to append. One that is made of a stored message has its seq, which appends ignore. */
+/**
+ * A message to append. A copy of a stored message carries the original's `seq`, for pairing the
+ * two. The append does not store that seq.
+ */
 export type NewMessage = ItemMessage & Partial<Pick<StoredMessage, 'seq' | 'inserted_at'>>;
 
 /** Marks the messages from index `from` to before `end` as copies from another conversation. */
@@ -43,8 +46,9 @@ export function copyOf({ id, role, parts, metadata, seq, inserted_at }: StoredMe
 }
 
 /**
- * Gives each copy its original's time, and any other message that of the log's first. An append
- * ignores the time of a message that has a seq, so pair the copies before.
+ * Sets the timestamps of messages that are stored again: a copy keeps its original's time, and any
+ * other message gets the time of the log's first message. Also strips `seq`, because an append
+ * ignores the time of a message that has a seq. So call `copiesAmong`, which needs the seqs, first.
  */
 export function withTimesOf(
   messages: readonly NewMessage[],
@@ -54,7 +58,10 @@ export function withTimesOf(
   return messages.map(({ seq: _, ...message }) => ({ inserted_at: first.inserted_at, ...message }));
 }
 
-/** Pairs each of `added` with the stored message that it was made of, or with those of `removed` that it repeats. */
+/**
+ * Pairs each message of `added` with its original: the stored message that it was copied from, or
+ * else the messages of `removed` whose content it repeats.
+ */
 export function copiesAmong(
   removed: readonly StoredMessage[],
   added: readonly NewMessage[],
@@ -66,8 +73,10 @@ export function copiesAmong(
 }
 
 /**
- * The removed messages that a request may bring back. One that has only another person's words is no
- * history (equal-words.ts): they are the caller's, and a pair would give them her as their author.
+ * The removed messages that may be originals of the request's messages. If the request only repeats
+ * the words of one other person, it counts as the caller's own words (equal-words.ts). Other
+ * people's messages are then excluded: pairing would make that person the author of the caller's
+ * message.
  */
 export function possibleOriginals(
   removed: readonly StoredMessage[],
@@ -92,8 +101,9 @@ interface Earlier {
 }
 
 /**
- * Adds pairs for removed messages that return, as when a program goes back to an earlier branch. A
- * text that the log still has is not paired: the removed message may be that one's original.
+ * Adds pairs for messages that earlier turns removed and this request sends again, as when a
+ * program goes back to an earlier branch. A removed message whose text is still in the log is
+ * skipped: it may be the original of that current message, not of the new one.
  */
 export function withReturning(
   copies: Copies,
@@ -110,7 +120,9 @@ interface Candidates {
   readonly added: readonly NewMessage[];
 }
 
-/** Pairs the messages that `known` lacks: first those with equal ids, then those with equal texts. */
+/**
+ * Pairs the messages that `known` lacks: first those with equal ids, then those with equal texts.
+ */
 function withMatches(known: Copies, { originals, added }: Candidates): Copies {
   if (originals.length === 0) return known;
   const byId = new Map(originals.map((original) => [original.id, original]));
@@ -147,14 +159,20 @@ function sharesText(a: ItemMessage, b: ItemMessage): boolean {
   return keysOf([b]).some(({ key }) => keys.has(key));
 }
 
-/** The receipt of an answer has the words of all its spoken choices, so it is the original of each. */
+/**
+ * The other spoken choices of an answer, as messages with the answer's seq. Its receipt stores
+ * their transcripts, so the answer counts as the original of a message that repeats any of them.
+ */
 function otherSpokenChoices(answer: StoredMessage): StoredMessage[] {
   return Object.entries(choicesIn(answer)?.transcripts ?? {})
     .filter(([id]) => id !== audioId(answer))
     .map(([, text]) => ({ ...answer, parts: [{ type: 'text', text }] }));
 }
 
-/** Reasoning is no item of a history, so such a message is compared by its parts. */
+/**
+ * The comparison keys of messages, each with its message's index. A message with only reasoning has
+ * no item keys (history.ts), so it is compared by its parts.
+ */
 function keysOf(messages: readonly ItemMessage[]): { key: string; owner: number }[] {
   return messages.flatMap((message, owner) => {
     const keys = itemKeysOf([message]);

@@ -1,12 +1,14 @@
 /**
- * Tells a person's own words from a history. Ada has posted "Me too!", and Bob calls the model:
+ * Decides whether a request that repeats another person's message in a room is the caller's own
+ * words, or the conversation's history. Ada has posted "Me too!", and Bob calls the model:
  *
  *   Bob's request              is               the log gets
  *   "Me too!"                  his own words    "Me too!" by Bob
  *   "Me too!"  "And a map?"    a history        "And a map?" by Bob
  *
- * A request is a history too if it repeats an answer, a tool's result, or the posts of several
- * people. A history must not be stored under his name: her erasure would miss that copy.
+ * A request also counts as history if it repeats an answer, a tool's result, or the posts of
+ * several people. History must not be stored again under Bob's name, because erasing Ada would miss
+ * that copy of her words.
  */
 import { speakerNamed } from '../../messages/roles.ts';
 import { mayRetry } from '../../messages/turns.ts';
@@ -20,7 +22,9 @@ export function isOnlyWords(items: readonly Item[]): boolean {
   return items.every(({ isAnswer, callId }) => !isAnswer && callId === undefined);
 }
 
-/** Whether one person, who is not the caller, has written all these messages. Prompts do not count. */
+/**
+ * Whether one person, who is not the caller, has written all these messages. Prompts do not count.
+ */
 export function isOfOneOther(messages: readonly StoredMessage[], caller: string): boolean {
   const spoken = messages.filter(({ role }) => speakerNamed(role) !== 'system');
   const authors = new Set(spoken.map(({ author }) => author));
@@ -40,7 +44,8 @@ export function startOfEqualWords(
   if (caller === '') return null;
   const hasFailed = endsFailure(log, log.length - 1);
   const items = itemsOf(messages);
-  // A last answer is the caller's prefill, unless it may repeat the one that has broken off.
+  // A trailing assistant message is the caller's prefill, and is not compared. But if the log ends
+  // with a failed answer, the message may repeat that answer, and then marks a history.
   const askedCount = items.findLastIndex(({ isAnswer }) => !isAnswer) + 1;
   const sent = hasFailed ? items : items.slice(0, askedCount);
   if (sent.length === 0 || !isOnlyWords(sent)) return null;

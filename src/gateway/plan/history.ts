@@ -3,9 +3,9 @@
  * only the new message. Both sides are compared as OpenAI's plain items, so the log may be in any
  * layout, and a program may drop reasoning or respell arguments.
  *
- * That is looser than "the same message" of src/messages/turns.ts, which needs equal role and parts.
- * An item's key ignores the layout, the id, the contents of files and the spaces around a text.
- * Stored marks and checksums are made of these keys, so their form must not change.
+ * That is looser than "the same message" of src/messages/turns.ts, which needs equal role and
+ * parts. An item's key ignores the layout, the id, the contents of files and the spaces around a
+ * text. Stored marks and checksums are made of these keys, so their form must not change.
  */
 import { stringFrom } from '../../base/json.ts';
 import { isLink } from '../../ingest/index.ts';
@@ -15,9 +15,12 @@ import { ATTACHMENT_CHARS_MIN } from '../../messages/message-limits.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
 
-/** Comparisons for each item that a search may take. Repeated texts would make it quadratic. */
+/**
+ * A search stops after this many comparisons per item of the log. Without a bound, many repeated
+ * texts would make it quadratic.
+ */
 const WORK_FACTOR = 64;
-/** Base64 that counts as a large file. */
+/** Placeholder for the content of a file: Base64 that is long enough to count as an attachment. */
 const ANY_FILE = 'A'.repeat(ATTACHMENT_CHARS_MIN);
 
 /** One text, call or result. */
@@ -29,7 +32,10 @@ export interface Item {
   readonly callId: unknown;
   /** Index of its message. */
   readonly owner: number;
-  /** The changes by the directives since the item before, which keys do not show. */
+  /**
+   * The changes of settings or tools by directives (messages/directives.ts) since the previous
+   * item. They are compared separately, because `key` does not include them.
+   */
   readonly settings?: string;
 }
 
@@ -39,7 +45,8 @@ export function itemsOf(messages: readonly ItemMessage[]): Item[] {
     for (const change of settingChanges(message)) settings += JSON.stringify(change);
     const speaker = speakerNamed(message.role);
     const keys = keysOf(message, speaker);
-    // Reasoning and hosted tools are messages of their own in the Responses API.
+    // An empty text message still counts as an item. A message with only reasoning or a hosted
+    // tool, as the Responses API has them, does not.
     const isEmpty =
       keys.length === 0 && message.parts.every(({ type }) => /text/.test(stringFrom(type)));
     const isAnswer = speaker === 'assistant';
@@ -63,7 +70,8 @@ type Keyed = Pick<Item, 'key'> & Partial<Item>;
 
 function keysOf(message: ItemMessage, speaker: string): Keyed[] {
   const [part, second] = message.parts;
-  // The same key as below, without making the item. Nearly all messages are one plain text.
+  // Fast path for a single plain text, which nearly all messages are. It gives the same key as the
+  // general path below, without building the item.
   if (
     part?.['type'] === 'text' &&
     second === undefined &&
@@ -78,7 +86,11 @@ function keysOf(message: ItemMessage, speaker: string): Keyed[] {
   return mayHaveLinks ? plainKeysOf(withFilesForLinks(message)) : keys;
 }
 
-/** The log is read with links in place of large files, and a part with a link reads as an unknown one. */
+/**
+ * Replaces attachment links by a placeholder file, so that a stored message gets the same key as
+ * the request's. The log is read with links in place of large files, and a part with a link would
+ * not be recognised as a file.
+ */
 function withFilesForLinks(message: ItemMessage): ItemMessage {
   const parts = JSON.parse(JSON.stringify(message.parts), (_, value: unknown) =>
     typeof value === 'string' && isLink(value) ? ANY_FILE : value,
@@ -96,15 +108,16 @@ function plainKeysOf(message: ItemMessage): Keyed[] {
 export interface Overlap {
   readonly kept: number;
   readonly known: number;
-  /** The request's history is no unbroken part of the log. */
+  /** The request's history is not a contiguous part of the log. */
   readonly hasGap?: boolean;
-  /** The log also loses the messages that end it without an item, such as reasoning. */
+  /** Also remove the log's trailing messages that have no item, such as reasoning. */
   readonly dropsRest?: boolean;
 }
 
 /**
- * Whether a request has only new messages, though the program has written some for the assistant:
- * it opens with the result of an open call, or it ends with the first words of the next answer.
+ * Whether a request has only new messages, although some have the assistant's role. That is so if
+ * it begins with the result of a tool call that is open in the log, or if its only assistant item
+ * is a prefill at its end and its first item is not in the log.
  */
 export function hasOnlyNew(log: readonly Item[], sent: readonly Item[]): boolean {
   const [first] = sent;
@@ -115,7 +128,10 @@ export function hasOnlyNew(log: readonly Item[], sent: readonly Item[]): boolean
   return isPrefilled && !log.some(({ key }) => key === first.key);
 }
 
-/** Overlap of a request with only new messages. Those that end the log unanswered are a retry. */
+/**
+ * Overlap of a request with only new messages. If it begins with the unanswered messages that end
+ * the log, it is a retry, and those are not stored again.
+ */
 export function overlapOfNew(log: readonly Item[], sent: readonly Item[]): Overlap {
   const answered = log.findLastIndex(({ isAnswer }) => isAnswer) + 1;
   let from = Math.max(answered, log.length - sent.length);
@@ -162,12 +178,14 @@ export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): O
   if (length > 0 && (start <= 0 || log[start]?.key === sent[0]?.key)) {
     return { ...overlapFrom(log, sent, Math.max(0, start)), hasGap: start > 0 };
   }
-  // The program has shortened its history in a way of its own, and the log keeps the rest.
+  // The request matches the log up to its newest answer, but begins differently: the program has
+  // shortened its history itself. The log keeps the messages that the request leaves out.
   if (length > 0) return { ...common(log, sent, { kept: end, known }), hasGap: true };
   let best = { from: 0, length: 0 };
   for (let from = 0, work = WORK_FACTOR * log.length; from < log.length && work > 0; from++) {
     const found = matching(log, sent, from);
-    // A whole history is likelier than a tail that begins with the same words.
+    // Among equally long matches prefer the log's start, and otherwise the latest: a whole history
+    // is likelier than a tail that begins with the same words.
     if (found > best.length || (found === best.length && found > 0 && best.from > 0))
       best = { from, length: found };
     work -= found;
@@ -175,12 +193,16 @@ export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): O
   return { ...overlapFrom(log, sent, best.from), hasGap: best.from > 0 };
 }
 
-/** Whether all of the request up to its newest answer opens the log. */
+/** Whether the request, up to and including its newest answer, is a prefix of the log. */
 export function opensLog(log: readonly Item[], sent: readonly Item[]): boolean {
   return matching(log, sent, 0) > sent.findLastIndex(({ isAnswer }) => isAnswer);
 }
 
-/** The newest place in the log at which the most items up to the request's newest answer end. */
+/**
+ * Matches the request against the log backwards, starting from the request's newest answer. Returns
+ * the longest match, and the latest among equals: it has `length` items and ends before the log's
+ * item `end`. `known` is the number of the request's items through that answer.
+ */
 function bestMatch(log: readonly Item[], sent: readonly Item[]) {
   const known = sent.findLastIndex(({ isAnswer }) => isAnswer) + 1;
   let best = { end: 0, length: 0, known };
@@ -208,11 +230,12 @@ function matching(log: readonly Item[], sent: readonly Item[], from: number, kno
 /** Extends an overlap by the whole messages that both sides have next. */
 function common(log: readonly Item[], sent: readonly Item[], { kept, known }: Overlap): Overlap {
   let more = matching(log, sent, kept, known);
-  // A question with a file is stored again, because the file may be another one.
+  // A new question with a file is always stored again. Keys ignore the contents of files, so an
+  // equal key may hide a different file.
   const answered = sent.findLastIndex(({ isAnswer }) => isAnswer) + 1;
   const withFile = sent.findIndex(({ key }, i) => i >= answered && key.includes(FILE));
   if (withFile !== -1) more = Math.min(more, withFile - known);
-  // So is a question with other settings.
+  // A new question whose directives differ from the stored ones is also stored again.
   const reset = sent.findIndex(
     ({ settings }, i) => i >= answered && settings && settings !== log[kept + i - known]?.settings,
   );

@@ -1,9 +1,15 @@
-/** Items of the Responses API that a request only names, because it expects the server to have them. */
+/**
+ * References in the Responses API: items that a request gives only by id, because it expects the
+ * server to have their content.
+ */
 import { isObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 
-/** A summary does not stand for its reasoning. */
+/**
+ * Fields that do not count as an item's content. A reasoning item with only a `summary` is still a
+ * reference: the summary is not the reasoning itself.
+ */
 const NAMING: readonly string[] = ['id', 'type', 'status', 'summary'];
 
 /** Whether an item has an id, and no content. */
@@ -12,12 +18,15 @@ export function isAbridged(item: unknown): boolean {
   return Object.keys(item).every((name) => NAMING.includes(name) || !hasValue(item[name]));
 }
 
-/** The id of a message's item. A message is stored without an id that is taken or too long. */
+/**
+ * The id of a message's item. Falls back to the id in its first part, because a message is stored
+ * without its own id if that id is already taken or too long.
+ */
 export function itemId({ id, parts: [part] }: ItemMessage): string | undefined {
   return id ?? (typeof part?.['id'] === 'string' ? part['id'] : undefined);
 }
 
-/** The id by which a message names an item; undefined if it has content. */
+/** The id that a message refers to, if it is only a reference. Undefined if it has content. */
 export function namedId(message: ItemMessage): string | undefined {
   const [part, second] = message.parts;
   if (part === undefined || part['type'] === 'item_reference') return message.id;

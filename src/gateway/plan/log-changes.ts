@@ -47,7 +47,7 @@ export interface TurnRequest extends Attempt {
   readonly mode: Turn['mode'];
   /** The last message of the response that the request goes on from. */
   readonly afterSeq: number | null;
-  /** The request gets a fork if the log continues differently after `afterSeq`. */
+  /** Whether to fork the context if its log continues differently after `afterSeq`. */
   readonly mayFork: boolean;
   readonly replacer: Replacer;
   /** Set if the whole log is known to equal the request's beginning (find/log-digest.ts). */
@@ -63,30 +63,54 @@ export interface LogMatch {
 
 export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
   readonly kind: 'write';
-  /** The number of last `messages` that are taken back if the model refuses them. */
+  /**
+   * The length of the question: how many of the last `messages` are removed again if the model
+   * refuses the request.
+   */
   readonly questionCount: number;
-  /** The tools and instructions that an earlier answer has stored. */
+  /**
+   * References to the tools and instructions that earlier receipts store. The new answer's receipt
+   * reuses them, and stores only the values that have changed.
+   */
   readonly echo: RepeatedFields;
-  /** The request only names some of its items, and a window has them. */
+  /**
+   * The request refers to some items by id only. The model must get the stored window, which has
+   * their content, instead of the request's own messages.
+   */
   readonly needsWindow?: boolean;
-  /** The request leaves out messages in the middle of the log. The model must not get them back. */
+  /**
+   * The request leaves out messages in the middle of the log. The model gets the request's own
+   * history, because the window would bring those messages back.
+   */
   readonly isOwnHistory?: boolean;
-  /** The request's messages after its prompt, counted. Null unless it has the whole new log. */
+  /**
+   * The number of the request's messages after its system prompt. Null unless the request contains
+   * the whole log, as it is after this plan.
+   */
   readonly wholeCount: number | null;
-  /** The new log's messages after its prompt, counted. Set only if they equal the request's. */
+  /**
+   * The number of the log's messages after its system prompt, once the plan is applied. Set only if
+   * they equal the request's messages.
+   */
   readonly logLength?: number | undefined;
   readonly unstoredPrompt?: UnstoredPrompt;
 }
 
-/** The request's system prompt, if the log has no place for it. Only the model gets it. */
+/**
+ * A system prompt that is sent to the model but not stored. It has more messages than the stored
+ * prompt, and the log is too long to be stored again behind it (`withLongerPrompt`).
+ */
 export interface UnstoredPrompt {
-  /** Estimated. */
+  /** Estimated size of the request's system prompt. */
   readonly tokens: number;
   /** The texts of the stored prompt, trimmed. */
   readonly replacedTexts: readonly string[];
 }
 
-/** The plan depends on older messages: ask again with at least `count`, or with all. */
+/**
+ * The plan depends on older messages. The caller must read at least `count` messages, or the whole
+ * log, and plan again.
+ */
 interface ReadMore {
   readonly kind: 'readMore';
   readonly count: number;
@@ -139,7 +163,10 @@ function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): L
   return count > 0 ? { ...log, messages: log.messages.slice(0, -count) } : log;
 }
 
-/** Whether a program that always sends its history now sends none, as when it asks for a title. */
+/**
+ * Detects a side request, such as for a chat's title: a program that always sends its whole history
+ * now sends a request that has no answer and does not begin with the log's messages.
+ */
 export function isSideRequest(log: LogEnd, request: TurnRequest): boolean {
   const { messages, isRetry } = request;
   if (messages.some((message) => history.itemsOf([message])[0]?.isAnswer)) return false;
@@ -157,7 +184,11 @@ interface Resolved {
   readonly isFilledIn: boolean;
 }
 
-/** Fills in the items that are named by their ids. The upstream may know one that the log lacks. */
+/**
+ * Replaces items that the request gives only by id with their stored content. An unknown
+ * `item_reference` is an error. Any other unknown item stays as it is, since the upstream may know
+ * its id.
+ */
 function withReferencesResolved(log: LogEnd, sent: readonly SentMessage[]): Resolved | ReadMore {
   const ids = sent.map(namedId);
   if (ids.every((id) => id === undefined)) return { sent, isFilledIn: false };
@@ -200,7 +231,7 @@ interface Shared {
   /** The request has every message that the log keeps. */
   readonly hasAllKept: boolean;
   readonly hasGap: boolean;
-  /** The number of the request's first messages that are no part of its question. */
+  /** The number of the request's messages before its new question. */
   readonly answeredCount: number;
 }
 
@@ -242,13 +273,17 @@ function sharedMessages(
   const answeredCount = Math.max(knownCount, choice + 1);
   const shared = { keptCount, knownCount, hasAllKept, hasGap, answeredCount };
   if (kept < stored.length || overlap.dropsRest === true) return shared;
-  // Reasoning and hosted calls are no items of a history, and the log may end with them.
+  // The log may end with reasoning or calls of provider-hosted tools, which the comparison by items
+  // skips. Keep those messages, and do not store them again if the request repeats them.
   const next = messages.slice(knownCount, sent[known]?.owner);
   const repeated = repeatedCount(log.messages.slice(keptCount), next);
   return { ...shared, keptCount: log.messages.length, knownCount: knownCount + repeated };
 }
 
-/** The index of the request's newest answer if it is another choice of the log's last; else -1. */
+/**
+ * If the log's last answer had several choices and the request continues with a different one than
+ * was stored, returns the index of that choice in `messages`. Otherwise -1.
+ */
 function takenChoice(log: LogEnd, messages: readonly ItemMessage[], sent: Items['sent']): number {
   const end = (sent.findLast(({ isAnswer }) => isAnswer)?.owner ?? -1) + 1;
   const choice = otherChoice(log.messages.at(-1), answerBefore(messages, end));
@@ -287,7 +322,8 @@ function overlapOf(
   if (afterSeq !== null) return history.overlapFrom(stored, sent, itemAfter(log, stored, afterSeq));
   const hasAnswer = sent.some(({ isAnswer }) => isAnswer);
   if (mode === 'new' || (mode === 'any' && !hasAnswer)) return history.overlapOfNew(stored, sent);
-  // A program that has sent its whole history, and now sends no more, has gone back in it.
+  // The previous request had the whole history. If this request is no longer than that one, the
+  // program has gone back in its history, as for an edit or a regeneration.
   const sentBefore = receiptOf(log.messages.findLast(receiptOf))?.history ?? 0;
   const isBack = (sent.at(-1)?.owner ?? 0) + 1 <= sentBefore;
   const tail = mode === 'whole' ? null : overlapOfTail({ stored, sent }, choice);
@@ -299,14 +335,20 @@ function overlapOf(
   return tail ?? history.overlapOfChanged(stored, sent);
 }
 
-/** As `history.overlapOfTail`, but the request's newest answer may be another choice of the log's last. */
+/**
+ * Like `history.overlapOfTail`, but also matches if the request's newest answer is a different
+ * choice of the log's last answer. `choice` is its index in the request, or -1.
+ */
 function overlapOfTail({ stored, sent }: Items, choice: number): history.Overlap | null {
   if (choice === -1) return history.overlapOfTail(stored, sent);
   const count = sent.findLastIndex(({ isAnswer, owner }) => !isAnswer && owner < choice) + 1;
   return history.overlapBeforeAnswer(stored, sent, count) ?? history.overlapOfTail(stored, sent);
 }
 
-/** Whether the log was read as far as a search goes, less an incomplete answer that was dropped. */
+/**
+ * Whether reading more of the log is pointless: it was read whole, or up to SEARCHED_MAX. The
+ * margin of MESSAGES_MAX allows for the messages that `withoutBrokenAnswer` has dropped.
+ */
 function isSearched({ isWhole, messages }: LogEnd): boolean {
   return isWhole || messages.length >= SEARCHED_MAX - MESSAGES_MAX;
 }
@@ -319,7 +361,10 @@ interface Comparison extends Shared {
   readonly messages: readonly ItemMessage[];
 }
 
-/** Plans a turn whose prompt fits the stored one's places. Without one, the stored one stays. */
+/**
+ * Plans a turn whose system prompt has no more messages than the stored prompt, so that it can be
+ * edited in place. If the request has no system prompt, the stored prompt stays.
+ */
 function withSamePlaces(comparison: Comparison): WritePlan {
   const { stored, request, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
   const added = messages.slice(knownCount);
@@ -355,9 +400,9 @@ export function promptEdits(
 }
 
 /**
- * Plans a turn whose system prompt has more messages than the stored one. A log grows only at its
- * end, so all other messages are stored again after the prompt. They must fit one command: a failure
- * between two would lose the rest.
+ * Plans a turn whose system prompt has more messages than the stored prompt. A log grows only at
+ * its end, so it is rewound, and all other messages are stored again after the new prompt. They
+ * must fit into one command: a failure between two commands would lose the rest.
  */
 function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
   const { stored, request, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
@@ -384,7 +429,10 @@ function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
   };
 }
 
-/** Plans the turn as one without a prompt. Throws ApiError forbidden. */
+/**
+ * Plans the turn as if the request had no system prompt: the model gets the prompt, but the log
+ * does not. Throws ApiError forbidden.
+ */
 function withUnstoredPrompt(comparison: Comparison): WritePlan {
   const { stored, request, prompt, messages, hasAllKept } = comparison;
   // A caller who may not edit the stored prompt must not hide it from the model either.

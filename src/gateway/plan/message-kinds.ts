@@ -1,4 +1,7 @@
-/** Reads from a message the traits by which src/messages/turns.ts decides its kind. */
+/**
+ * Classifies a message: finds its speaker, open tool calls and tool results, and passes them to
+ * `kindOf` in src/messages/turns.ts.
+ */
 import { ROLES } from '../../messages/roles.ts';
 import { kindOf, type Kind } from '../../messages/turns.ts';
 import type { ItemMessage } from '../../providers/index.ts';
@@ -9,7 +12,8 @@ export function kindOfMessage(message: ItemMessage): Kind {
   const items = itemsOf([message]);
   const ofTools = items.filter(({ callId }) => callId !== undefined);
   if (speaker === 'assistant') {
-    // A provider's own tool has its call and its result in one message, under one id.
+    // A tool that the provider runs has its call and its result in one message, under one id. So
+    // only an id that occurs once is a call that still waits for its result.
     const byCall = Map.groupBy(ofTools, ({ callId }) => callId);
     const hasOpenCalls = [...byCall.values()].some((uses) => uses.length === 1);
     return kindOf({ speaker, hasOpenCalls, hasResults: false, hasOnlyResults: false });

@@ -1,22 +1,29 @@
-/** The application whose bill and limit have a call, and the size of a prompt that is not stored. */
+/** Billing of a call: which application pays for it, and an estimate of its prompt's tokens. */
 import { ModelRequest } from '../../ingest/index.ts';
 import { roughTokens } from '../../models/index.ts';
 import { labelledApp, type ContextInfo } from '../../service/index.ts';
 import type { Call, ModelCall } from '../call.ts';
 
-/** That of the conversation, which a call only gives one if it has none. Throws ApiError at its limit. */
+/**
+ * The application that pays for the call: the conversation's application, or the URL's if the
+ * conversation has none. Throws ApiError if the payer has reached its daily limit.
+ */
 export async function admittedPayer(
   call: ModelCall,
   info: ContextInfo | null,
 ): Promise<string | undefined> {
   const app = (info && labelledApp(info)) ?? call.appName;
-  // The route has checked the application of the URL.
+  // The route has already checked the limit of the URL's application. Another application's limit
+  // applies here only if its entry covers all URLs (`scope: "all"`).
   if (app !== undefined && app !== call.appName && call.apps?.of(app).scope === 'all')
     await call.assertBelowLimit?.(app);
   return app;
 }
 
-/** Call it before the body is dropped. */
+/**
+ * Estimates the prompt's tokens from the request's bytes, for a call whose messages are not stored.
+ * It reads the body, so call it before the body is released.
+ */
 export function promptTokensOf({ body }: Pick<Call, 'body'>): number {
   if (!(body instanceof ModelRequest)) return 0;
   return roughTokens(body.sentJson) + roughTokens(Buffer.from(JSON.stringify(body.fields)));

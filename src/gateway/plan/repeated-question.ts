@@ -1,4 +1,7 @@
-/** Recognises a question that is asked again after a failure: a refusal, or an answer that broke off. */
+/**
+ * Recognises a question that is asked again after a failure: a refusal, or an answer that broke
+ * off.
+ */
 import { parseExact } from '../../base/exact-json.ts';
 import { fileDigest } from '../../ingest/index.ts';
 import { FILE } from '../../messages/item-keys.ts';
@@ -9,7 +12,10 @@ import { isRefusal } from '../protocols/openai.ts';
 import { itemsOf, overlapBeforeAnswer, type Item, type Overlap } from './history.ts';
 import { mayRemove, type Replacer } from './replaceable.ts';
 
-/** The overlap by which the new answer replaces the failure that ends `log`. Null for any other request. */
+/**
+ * If `log` ends with a failed answer and the request repeats its question, returns the overlap that
+ * removes the failed answer, so that the new answer replaces it. Otherwise null.
+ */
 export function overlapOfRepeat(
   log: readonly ItemMessage[],
   messages: readonly ItemMessage[],
@@ -38,14 +44,20 @@ export function endsFailure(log: readonly ItemMessage[], index: number): boolean
   return isRefusal({ messages, head: receipt.head });
 }
 
-/** Items whose keys show their files: the same words about another picture are another question. */
+/**
+ * Like `itemsOf`, but the keys include the contents of files: the same words about a different
+ * picture are a different question.
+ */
 function itemsWithFiles(messages: readonly ItemMessage[]): Item[] {
   return itemsOf(messages).map((item) =>
     item.key.includes(FILE) ? { ...item, key: contentOf(messages[item.owner]) } : item,
   );
 }
 
-/** The same for a message with large files as for one with the log's links to them. */
+/**
+ * A key of a message's content in which large files are replaced by their digests. It is equal
+ * whether the message has a file inline, as in a request, or a link to it, as in the log.
+ */
 function contentOf(message: ItemMessage | undefined): string {
   const json = JSON.stringify(message?.parts ?? [], (_, value: unknown) =>
     typeof value === 'string' ? (fileDigest(value) ?? value) : value,

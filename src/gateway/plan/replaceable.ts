@@ -1,7 +1,8 @@
 /**
  * Lets a caller without the right `write` replace its own refusals, prefills, and unchosen or
- * incomplete answers. Each such message is labelled with its caller. Labelling another's message would
- * take an edit, so a forged label exposes only the forger's own.
+ * incomplete answers. Each such message is stored with a metadata label that identifies its caller.
+ * Forging a label is harmless: labelling somebody else's message needs an edit, and so `write`. A
+ * forger can only make its own messages removable.
  */
 import { hash } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
@@ -15,7 +16,10 @@ const DIGEST_CHARS = 16;
 /** Most messages that one turn removes by their labels. Each is an edit in its command. */
 const REMOVED_MAX = 64;
 
-/** The label of a caller. Null with the right `write`, which needs none. */
+/**
+ * The label on the messages that a caller may replace. Null for a caller with the right `write`,
+ * who may replace any message.
+ */
 export type Replacer = string | null;
 
 type Changes = Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages'>;
@@ -40,8 +44,9 @@ export function mayRemove(messages: readonly ItemMessage[], replacer: Replacer):
 }
 
 /**
- * The changes as a caller without `write` makes them. It removes each message by itself, because a
- * rewind would also undo a later compaction. Throws ApiError forbidden.
+ * Converts a plan for a caller without the right `write`. The rewind becomes one removal per
+ * message, because a rewind would also undo a later compaction. A prefill gets the caller's label.
+ * Throws ApiError forbidden if the plan changes messages that the caller may not replace.
  */
 export function withoutRewind(
   { edits, rewindTo, messages }: Changes,

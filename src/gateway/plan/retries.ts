@@ -8,12 +8,15 @@ import { keyOf, receiptOf } from '../end/receipt.ts';
 
 const MARK_CHARS = 16;
 
-/** The facts that are equal for a request and its retries. With a JWT, two people's bodies are equal. */
+/**
+ * The fields that are equal for a request and its retries. They include the person, because a JWT
+ * names the person outside the body, so two people can send identical bodies.
+ */
 export interface RequestIdentity {
   /** Digests of the request and of its Idempotency-Key. */
   readonly digest: string;
   readonly key: string | undefined;
-  /** '': the request names nobody. */
+  /** The id of the calling person. Empty if the request names nobody. */
   readonly person: string;
   /** See `Receipt.callerMark`. */
   readonly callerMark: string;
@@ -32,12 +35,15 @@ export function identityOf(call: Turn): RequestIdentity {
   return { digest: body.digest, key: keyOf(call), person: from.person, callerMark };
 }
 
-/** A digest of a person's id that cannot be tested without the key. */
+/** An HMAC of a person's id. Without `key`, nobody can check whether it belongs to a given id. */
 export function markOf(person: string, key: string): string {
   return hmac(key, `caller ${person}`).toString('base64url').slice(0, MARK_CHARS);
 }
 
-/** The end of the answer to another attempt. Without a key, only the newest answer can be it. */
+/**
+ * The last message of the stored answer to another attempt of this request. Without an
+ * Idempotency-Key, only the log's newest answer is considered.
+ */
 export function earlierAnswer(
   messages: readonly StoredMessage[],
   request: Attempt,
@@ -46,14 +52,18 @@ export function earlierAnswer(
   if (key !== undefined) return keyedAnswer(messages, request);
   const newest = messages.at(-1);
   if (newest === undefined || !repeatsRequestOf(newest, request)) return undefined;
-  // A question was taken back since that answer, and the retry is that question's.
+  // Messages after this answer were stored and removed again: a later question was taken back. The
+  // request retries that question, so the older answer must not be replayed.
   if (newest.seq < arrivalSeq) return undefined;
   // A retry can overtake its first attempt, which then finds an answer that is newer than itself.
   const wasOvertaken = receiptOf(newest)?.isRetry === true && newest.seq > arrivalSeq;
   return isRetry || wasOvertaken ? newest : undefined;
 }
 
-/** The last message of the answer with the request's key. Throws ApiError if its request was another. */
+/**
+ * The last message of the answer with the request's Idempotency-Key. Throws ApiError
+ * idempotency_conflict if the key was used with a different body or by a different person.
+ */
 export function keyedAnswer(messages: readonly StoredMessage[], request: RequestIdentity) {
   if (request.key === undefined) return undefined;
   const keyed = messages.findLast((message) => receiptOf(message)?.key === request.key);
@@ -64,7 +74,10 @@ export function keyedAnswer(messages: readonly StoredMessage[], request: Request
   );
 }
 
-/** Whether the answer that ends with `last` was to the same body, and perhaps to the same person. */
+/**
+ * Whether the answer that ends with `last` was given to the same request body, from a caller who
+ * may be the same person.
+ */
 export function repeatsRequestOf(
   last: StoredMessage | undefined,
   { digest, person, callerMark }: RequestIdentity,
@@ -72,7 +85,8 @@ export function repeatsRequestOf(
   const receipt = receiptOf(last);
   if (receipt?.request !== digest) return false;
   if (receipt.callerMark === undefined) return mayRetry(person, last?.author);
-  // Somebody else than its author has called for this answer.
+  // A `callerMark` means that somebody other than the answer's author requested it, as by a
+  // regeneration. So a request by the author is not a retry of that call.
   if (person === last?.author) return false;
   return person === '' || receipt.callerMark === callerMark;
 }

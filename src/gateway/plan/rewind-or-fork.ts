@@ -1,7 +1,8 @@
 /**
  * Decides what a request at an application's URL changes in the conversation that has one of its
  * answers, the anchor. Only the system prompt and the messages after the anchor are compared. If
- * the log has others there, one exchange is rewound; more, or no right to write, means a fork:
+ * the log continues differently by at most one exchange, it is rewound. If more would be removed,
+ * or the caller lacks the right `write`, the conversation is forked:
  *
  *   log       1 "Hi"   2 "Hello"   3 "A title?"   4 "Greetings"
  *   request              "Hello"     "Book it"
@@ -15,7 +16,10 @@ import { withTranscripts } from './spoken-answers.ts';
 import { echoPlaces } from '../end/receipt.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 
-/** Most answers in an exchange that is rewound. A longer tool loop is kept, by a fork. */
+/**
+ * Most model steps in an exchange that may be rewound. A longer tool loop is preserved: the
+ * conversation is forked instead.
+ */
 const STEPS_MAX = 4;
 
 export interface AnchoredRequest {
@@ -48,7 +52,8 @@ export function planAfter(
   }
   const prompt = promptOf(request.messages);
   const edits = promptEdits(log.prompt, prompt);
-  // A longer prompt would move all other messages.
+  // The stored system prompt is only edited in place. Additional system messages are not stored,
+  // because all later messages would have to move.
   const mayEdit = request.mayWrite && prompt.length > 0;
   return {
     kind: 'write',
@@ -63,7 +68,7 @@ export function planAfter(
   };
 }
 
-/** The request's messages, with those that this log already has marked as copies. */
+/** The request's messages, flagged as copies where this log already has them. */
 export function flagStored(log: LogEnd, request: AnchoredRequest): readonly SentMessage[] {
   const { messages } = request;
   const prompt = promptOf(messages);

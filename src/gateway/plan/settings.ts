@@ -14,26 +14,32 @@ import { fitOf, hasFit, type FitCause } from './budgets.ts';
 import type { ModelCall, Turn } from '../call.ts';
 
 const MODEL_NAME = /^[!-~]{1,128}$/;
-/** Agents send their project's rules as a message of the user, before the task. */
+/**
+ * Keeps the first user messages in the window when it is cut. Agents send their project's rules as
+ * a user message before the task.
+ */
 const PIN_FIRST = { pin_first_messages: true };
 
 export interface CallSettings {
-  /** For a context that does not exist. */
+  /** The settings with which to create the context. Null if it exists. */
   readonly create: PutSettings | null;
   readonly change: PutSettings | null;
-  /** Present if `change` holds only for this revision of the context's settings. */
+  /** If set, `change` is valid only while the context's settings have this revision. */
   readonly revision?: number | undefined;
-  /** The context's model afterwards. */
+  /** The context's model once these settings are applied. */
   readonly model: string;
-  /** Of this call's window. */
+  /** The token budget of this call's window. */
   readonly budget: number;
-  /** That budget is a setting, and not derived from the model's size. */
+  /** True if `budget` was set explicitly, and not derived from the model's size. */
   readonly isBudgetSet: boolean;
-  /** The policy shows messages as they are. */
+  /** True if the policy does not alter messages: it skips, masks and shortens no parts. */
   readonly isTransparent: boolean;
 }
 
-/** `info` null: the context does not exist. Throws ApiError invalid_request. */
+/**
+ * Computes the settings that a call creates or changes. `info` is null if the context does not
+ * exist. Throws ApiError invalid_request.
+ */
 export async function settingsFor(
   call: ModelCall,
   info: ContextInfo | null,
@@ -60,7 +66,10 @@ export async function settingsFor(
   };
 }
 
-/** The entry of the file whose settings the context takes at this URL; undefined for none. */
+/**
+ * The name of the entry in the applications file whose settings apply to this call's context. An
+ * entry applies at its own URL, or at any URL with `scope: "all"`. Undefined if none applies.
+ */
 function coveringApp({ apps, appName }: ModelCall, info: ContextInfo | null): string | undefined {
   const name = (info && appNameIn(info)) ?? appName ?? EVERY_APP;
   return name === appName || apps?.of(name).scope === 'all' ? name : undefined;
@@ -72,12 +81,16 @@ function withCommonBudget(call: ModelCall): ModelCall {
   return { ...call, settings: { token_budget: budget, ...call.settings } };
 }
 
-/** A window or a summary would take the text of one application to the model server of another. */
+/**
+ * Rejects a call that would use a different model server than the conversation's application has.
+ * The window or a summary would send that application's text to the wrong server.
+ */
 function assertSameUpstream({ apps, appName, endpoint }: ModelCall, info: ContextInfo): void {
   const name = appNameIn(info);
   if (name === undefined || name === appName) return;
   const url = apps?.of(name).upstream?.url;
-  // This node's file may be older than that of the conversation's last call.
+  // The context records that its application has its own server, but this node's applications file
+  // has none. The file may be outdated, so the call is rejected.
   const isUnknown = url === undefined && info.app?.follows.includes('upstream') === true;
   if (!isUnknown && url === endpoint?.url) return;
   throw new ApiError(
@@ -86,7 +99,10 @@ function assertSameUpstream({ apps, appName, endpoint }: ModelCall, info: Contex
   );
 }
 
-/** Without the right `write` a call chooses no setting, but its application does. */
+/**
+ * The settings that the call asks for. Those of a caller without the right `write` are ignored, but
+ * the budget configured for its application still applies.
+ */
 function askedBy({ rights, settings, apps, appName }: ModelCall): Asked {
   if (rights.includes('write')) return settings;
   const budget = apps?.of(appName).tokenBudget;
@@ -103,7 +119,8 @@ function laterSettings(turn: ModelCall, info: ContextInfo, fit: ModelFit): CallS
   const budget = fittedBudget(given, fit);
   const hasChanges = Object.keys(changes).length > 0;
   const needsFit = budget !== given || info.model_fit !== undefined;
-  // The fit is no setting of the caller's, so it needs no right.
+  // The fit (the model's size and the derived budget) is computed by the gateway, not chosen by the
+  // caller, so storing it does not need the right `write`.
   const storesFit = needsFit && (hasChanges || !hasFit(info, fit));
   const change = storesFit ? { ...changes, fit } : changes;
   return {
@@ -156,7 +173,10 @@ function changesOf(
   return budget === givenBudgetOf(info) ? changes : { ...changes, tokenBudget: budget };
 }
 
-/** The context's own object if the call does not change it. */
+/**
+ * The context's policy after this call. Returns `info.policy` itself if nothing changes, because
+ * `changesOf` compares by identity.
+ */
 function policyAfter(asked: Asked, info: ContextInfo): Policy {
   const policy = strategyAfter(asked, info);
   const stored = info.policy.config?.['recall_tokens'];
@@ -189,16 +209,24 @@ function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {
   return model_fit?.is_budget_set === false ? NO_BUDGET : token_budget;
 }
 
-/** Whether the context was made before its first call, as for a title, and nobody has sized its window. */
+/**
+ * Whether the context still has the default window settings because it was created before its first
+ * model call, for example to give it a title. The first call then replaces those defaults.
+ */
 function lacksSize(info: ContextInfo): boolean {
-  // Earlier releases did not note who chose a budget, so that of a running chat stays.
+  // A context with a model and messages keeps its budget, even if that is the default: earlier
+  // releases did not record whether somebody chose it.
   if (!info.hasDefaultBudget || (info.model && info.last_seq > 0)) return false;
   const isUnchosen =
     info.policy.strategy === 'last_n' || info.app?.follows.includes('policy') === true;
   return isUnchosen && info.trigger_ratio === DEFAULT_CONFIG.triggerRatio;
 }
 
-/** Filters by metadata must find the call, so this needs no right. It takes no context from its owner. */
+/**
+ * Adds the call's application, user and session to the context's metadata where they are missing.
+ * This does not need the right `write`, because metadata filters must find every call. It never
+ * changes the context's owner: existing values stay, and a shared context gets no `user_id`.
+ */
 function missingOwner({ owner }: Turn, { metadata, retained, shared }: ContextInfo): PutSettings {
   const missing = Object.entries(owner).filter(([name, value]) => {
     if (name === 'user_id' && shared) return false;
@@ -207,7 +235,7 @@ function missingOwner({ owner }: Turn, { metadata, retained, shared }: ContextIn
   return missing.length === 0 ? {} : { metadataPatch: Object.fromEntries(missing) };
 }
 
-/** Undefined for a name that a context cannot have. */
+/** The request's model. Undefined if its name is not valid as a context's `model` setting. */
 function modelOf({ protocol, body }: Turn): string | undefined {
   const model = protocol.modelOf(body.fields);
   return MODEL_NAME.test(model) ? model : undefined;

@@ -1,4 +1,7 @@
-/** Spoken answers of Chat Completions. A program sends one back as the id of its audio, without words. */
+/**
+ * Spoken answers of Chat Completions. A program sends one back as the id of its audio, without
+ * words.
+ */
 import { asObject, stringFrom } from '../../base/json.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import type { ItemMessage } from '../../providers/index.ts';
@@ -26,7 +29,7 @@ export function transcriptsOf(messages: readonly ItemMessage[]): [id: string, wo
   });
 }
 
-/** Gives each bare id among `sent` the words that `stored` has for it. */
+/** Adds the stored transcript to each message of `sent` that has only an audio id. */
 export function withTranscripts(
   stored: readonly ItemMessage[],
   sent: readonly SentMessage[],
@@ -40,7 +43,10 @@ export function withTranscripts(
   });
 }
 
-/** Drops the spelling, because a window must have the words once the id has expired. */
+/**
+ * Puts the transcript into a message. Drops `spelt`, the message's original form, which has only
+ * the audio id: a window must contain the words, because the id expires.
+ */
 function withWords({ spelt: _, ...message }: SentMessage, text: string): SentMessage {
   const empty = message.parts.findLast(({ type }) => type === 'text');
   const parts = empty
