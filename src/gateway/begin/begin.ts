@@ -1,6 +1,6 @@
 /**
- * Begins a call at any URL, with the plans from find/. Each plan is proposed for
- * the version that was read: if the context has changed, nothing is stored and the search goes on.
+ * Begins a call at any URL by storing one of the plans from find/. A plan is conditional on the
+ * version that was read: if the context has changed, nothing is stored and the next plan is tried.
  */
 import { ApiError } from '../../base/errors.ts';
 import { plainId } from '../../contexts/index.ts';
@@ -57,7 +57,8 @@ async function beginAside(
     await prependWindow(call, { conversation, info }, parts.upstream.sizes);
     members = protocol.ownOf(body.fields, { context: plainId(context), seq: info.last_seq + 1 });
   }
-  // A title may be asked for before the first question, and its record needs the context.
+  // A side request, such as for a title, may come before the first question. The context is then
+  // created here, because the call's usage record is stored in it.
   const settings = info === null ? await settingsFor(call, null, parts.upstream.sizes) : null;
   const create = settings && withMetadata(settings.create, metadata);
   const model = protocol.modelOf(body.fields);

@@ -1,4 +1,4 @@
-/** Proposes the plan of a turn for the version of its context that was read. */
+/** Stores a turn's planned changes, provided that the context is still at the version read. */
 import { randomBytes } from 'node:crypto';
 import { ApiError, isErasure } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
@@ -34,15 +34,18 @@ export type OwnHistory = NonNullable<PlannedTurn['own']> &
     readonly keepsExchanges: boolean;
   };
 
-/** A turn whose question is stored. It keeps no message, because it may wait for long. */
+/**
+ * A turn whose question is stored and whose answer is pending. It holds no messages, to save memory
+ * while the model answers.
+ */
 export interface OpenTurn
   extends
     Pick<Begun, 'version' | 'countedTokens' | 'usedTokens'>,
     Pick<PlannedTurn, 'kind' | 'conversation' | 'fingerprintsOf' | 'logDigestOf'> {
   readonly open: OpenCall;
-  /** The call has made its context. */
+  /** True if this call created the context. */
   readonly isCreated: boolean;
-  /** Members of the response that the gateway sets. */
+  /** Fields of the response that the gateway sets in place of the upstream's. */
   readonly members: JsonObject;
   readonly question: Ending['takeBack'];
   readonly budget: number;
@@ -52,7 +55,7 @@ export interface OpenTurn
   /** The request has all messages of the conversation. */
   readonly hasHistory: boolean;
   readonly hasSummaryPolicy: boolean;
-  /** The request may go on as it came if the window is whole. */
+  /** The request can be forwarded unchanged, provided that `isWindowWhole` is true too. */
   readonly isRequestWhole: boolean;
   readonly unstoredPrompt: WritePlan['unstoredPrompt'];
   readonly receipt: Pick<
@@ -61,11 +64,11 @@ export interface OpenTurn
   >;
   /** The length of the request's list of messages. */
   readonly requestCount: number;
-  /** The turn that the request resumes. */
+  /** The paused turn that the request resumes (prompts/paused-turns.ts). */
   readonly paused?: PausedTurn | undefined;
   readonly key: CallKey | null;
   readonly replacer: Replacer;
-  /** Of the answer before. */
+  /** Fields from the receipt of the previous answer. */
   readonly previous?: Pick<Receipt, 'request' | 'freshCount' | 'omitted'> | undefined;
   readonly recording: Recording;
   /** Absent if the store keeps the history. */
@@ -109,8 +112,9 @@ export async function beginTurn(
   const caller = { ...attemptOf(call, recording.keys[0]), rights, model: settings.model };
   const hasOwnId = call.ownIds.includes(context);
 
-  // The program was still waiting after the log was read, and the command needs the log unchanged.
-  // So a request that has lain in a frozen node cannot undo what its program has done since.
+  // Check that the client is still connected, after the log was read. The command then requires
+  // that the log is unchanged. Together these keep a request that was stuck in a frozen node from
+  // undoing what its client has done since it gave up.
   await assertWaiting(call, abort.signal);
   const propose = () => open.begin({ ...caller, create, hasOwnId, turn });
   const outcome = await (create === null ? propose() : call.creating(context, propose));
@@ -172,13 +176,17 @@ async function prepare({ parts, call }: RunningCall, planned: PlannedTurn) {
     const plan = { ...planned.plan, messages, copies: await copiesOf(call, planned) };
     return { settings, summaryUse, plan, payer: await admittedPayer(call, planned.info) };
   } catch (error) {
-    // Also a daily limit, which may be that of an application that the context has left.
+    // A client error may result from the stale read, so plan again from a linearizable read. This
+    // includes a daily limit: the context may no longer belong to that application.
     if (mayBeStale && error instanceof ApiError && error.status < 500) return null;
     throw error;
   }
 }
 
-/** A turn that adds no message answers a stored question again. */
+/**
+ * The author of the stored question that a turn without new messages answers again, as in a
+ * regeneration. Undefined if the turn adds messages.
+ */
 function earlierAsker({ plan, log }: PlannedTurn): string | undefined {
   if (plan.messages.length > 0) return undefined;
   const kept = log.messages.filter(({ seq }) => seq <= (plan.rewindTo ?? seq));
@@ -197,7 +205,11 @@ async function recordingOf({ conversation, info, own, previous }: PlannedTurn) {
   return { keys, newKey: info?.checksum_key ? undefined : keys[0], before: previous?.held };
 }
 
-/** A provider that is to shorten the history gets the request's own too. */
+/**
+ * Describes the request's own history if the model gets that instead of the stored window. That is
+ * so if the plan says so, or if the request has the whole history and asks the provider to shorten
+ * it. Otherwise undefined.
+ */
 function ownHistoryOf(
   call: Turn,
   planned: PlannedTurn,
@@ -217,7 +229,11 @@ function ownHistoryOf(
   return { isExact, conversation, ...own, ...history, held, tooLongAt };
 }
 
-/** After a rewind, its own or that of a refused question, a turn may bring removed messages back. */
+/**
+ * The plan's pairs of copy and original (plan/copies.ts). After a rewind, by this turn or for a
+ * refused question, the request may repeat messages that were removed earlier. These are paired
+ * too, so that erasing one erases both.
+ */
 async function copiesOf({ from }: Turn, planned: PlannedTurn) {
   const { plan, log, info, conversation, messages } = planned;
   if (!followsRewind(planned) || plan.messages.length === 0) return plan.copies;
@@ -259,7 +275,10 @@ async function storeRest(open: OpenCall, first: Begun, { plan, caller, firstSeq 
   }
 }
 
-/** The answer of an earlier call with this key, which the log's end lacks. */
+/**
+ * Replays the answer of an earlier call with the same Idempotency-Key. The store has reported its
+ * seq; the plan missed it because it is not among the messages that were read.
+ */
 async function replayOf(
   call: Turn,
   { conversation }: PlannedTurn,
@@ -267,8 +286,9 @@ async function replayOf(
 ): Promise<Replay> {
   const info = await conversation.info();
   let last = await conversation.message(seq);
-  // At an application's URL, a side request may have rewound the answer.
-  // A message that is being erased still reads like a rewound one.
+  // At an application's URL, a side request may have rewound the answer, so removed messages are
+  // read too. Not during an erasure: a message that is being erased still reads like a rewound
+  // message, and must not be replayed.
   if (call.destination.kind === 'sought' && info?.erasing !== true)
     last ??= await conversation.removedMessage(seq);
   if (last === null || keyedAnswer([last], identityOf(call)) === undefined) throw error;
@@ -305,7 +325,7 @@ function questionOf(
 ): Ending['takeBack'] {
   const end = firstSeq + plan.messages.length;
   const fromSeq = end - plan.questionCount;
-  // The reply to a repeated command counts what others have appended since.
+  // If the command was retried, `lastSeq` may include messages that others have appended since.
   const toSeq = Math.min(lastSeq, end - 1);
   return fromSeq > toSeq ? null : { fromSeq, toSeq };
 }
