@@ -1,4 +1,4 @@
-/** HMAC-SHA-256 for the digests that the gateway stores under a context's `checksum_key`. */
+/** HMAC-SHA-256 for stored digests, keyed by a context's `checksum_key` or an Idempotency-Key. */
 import { createHmac } from 'node:crypto';
 
 export function hmac(key: string, data: Uint8Array | string): Buffer {

@@ -1,4 +1,7 @@
-/** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
+/**
+ * The receipt: the gateway's metadata on the last message of an answer. Later calls use it to
+ * recognise the answer, and to replay it for a retry.
+ */
 import { hash } from 'node:crypto';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import type { SentChecksums } from '../../messages/item-keys.ts';
@@ -12,10 +15,13 @@ import type { Answer } from '../protocols/protocol.ts';
 const RECEIPT = 'fastpaca_answer';
 const DIGEST_CHARS = 16;
 
-/** A member of a response that repeats the request, such as its tools. It is stored when it changes. */
+/**
+ * A response field that repeats the request, such as `tools`. Its value is stored only when it
+ * changes; later receipts refer to the receipt that has it.
+ */
 interface RepeatedField {
   readonly digest: string;
-  /** The value, or else `seq`: the message whose receipt has it. */
+  /** The field's value. If absent, `seq` names the message whose receipt has the value. */
   readonly value?: unknown;
   readonly seq?: number;
 }
@@ -37,22 +43,34 @@ export interface CutRules {
   readonly budget: number;
   /** The log has exactly the request's messages. */
   readonly isExact: boolean;
-  /** The log has no exchange that the request lacks. */
+  /**
+   * The cut may include the context's summary, because the log has no exchange that the request
+   * lacks. Otherwise the summary could bring back what the program has dropped.
+   */
   readonly takesSummary: boolean;
-  /** The version whose summary the cut gets if its window has no room for one. */
+  /** The context version from which to read the summary, if the window had no space for it. */
   readonly summaryVersion?: number | undefined;
 }
 
-/** The inputs from which a prompt can be made again (prompts/paused-turns.ts). */
+/**
+ * The inputs needed to rebuild a prompt exactly when a paused turn is resumed
+ * (prompts/paused-turns.ts).
+ */
 export interface Recipe {
   /** The number of the request's messages. */
   readonly count: number;
-  /** Absent if the model got the whole request. `budget` null: the context's. */
+  /**
+   * The window that the prompt was built from. Absent if the model got the whole request. A null
+   * `budget` means the context's own budget.
+   */
   readonly window?: { readonly version: number; readonly budget: number | null };
-  /** Present if the model got a cut of the request that imitates the window. */
+  /** Present if the model got the request's own messages, cut down to match the window. */
   readonly cut?: CutRules;
   readonly freshCount?: number | undefined;
-  /** The positions, among the prompt's contents, of those that a note replaced. */
+  /**
+   * The positions of the prompt's texts and files that were replaced by a note, because the model
+   * had refused them.
+   */
   readonly leftOut: readonly number[];
 }
 
@@ -62,8 +80,9 @@ export interface Receipt {
   /** Digest of the request's Idempotency-Key. */
   readonly key?: string | undefined;
   /**
-   * Present if another person than its author has called for the answer, as by a regeneration. It
-   * outlives the caller's erasure, so it is keyed by the Idempotency-Key, and empty without one.
+   * Identifies the caller if that was not the answer's author, as when another person regenerates
+   * the answer. It stays after the caller is erased, so it is an HMAC under the Idempotency-Key,
+   * which is not stored. Empty if the call had no such key.
    */
   readonly callerMark?: string | undefined;
   /** The request said that it was a retry, and had no key. */
@@ -73,38 +92,62 @@ export interface Receipt {
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   readonly isCut?: true | undefined;
-  /** The program was warned of this cut (prompts/lost-task.ts). */
+  /** The cut may have dropped an agent's task; the program was warned (prompts/lost-task.ts). */
   readonly mayLackTask?: true | undefined;
   /** Checksums of the messages that the model got. Present only with `differs`. */
   readonly held?: SentChecksums | undefined;
-  /** The size in bytes of a history that the model refused. A request with as many is cut at once. */
+  /**
+   * The size in bytes of a history that the model refused as too long. A later request of at least
+   * this size is cut before its first attempt.
+   */
   readonly tooLongAt?: number | undefined;
   /** The model that refused `tooLongAt` bytes. Another model may accept more. */
   readonly tooLongFor?: string | undefined;
-  /** The number of newest answers whose thinking is valid. Present once a cut or refusal may have outdated some. */
+  /**
+   * The number of newest answers whose thinking blocks may still be sent to the model. Present once
+   * a cut or a refusal may have invalidated those of older answers.
+   */
   readonly freshCount?: number | undefined;
   /** Counts of the refused contents that a note replaced. Present only with `differs`. */
   readonly leftOut?: { readonly texts: number; readonly files: number } | undefined;
-  /** The contents that the next request for this model leaves out. */
+  /**
+   * The state of the search for texts and files that this model refuses (omit/find-refused.ts). The
+   * next request to the same model leaves those out.
+   */
   readonly omitted?: (SearchState & { readonly model: string }) | undefined;
-  /** A digest of the history up to here, while the log equals that of its program (find/fingerprints.ts). */
+  /**
+   * A digest of the history through this answer (find/fingerprints.ts). Present only while the log
+   * equals the history that the program sends.
+   */
   readonly chain?: string | undefined;
-  /** Of the log up to here, if a request at a context's URL had all of it (find/log-digest.ts). */
+  /**
+   * The length and digest of the log through this answer. Present if a request at a context's URL
+   * contained the whole log (find/log-digest.ts).
+   */
   readonly log?: { readonly length: number; readonly digest: string } | undefined;
-  /** A digest of the request before its question, while it keeps every exchange (prompts/kept-exchanges.ts). */
+  /**
+   * A digest of the request's history before its question. Present while that history has every
+   * exchange of the log (prompts/kept-exchanges.ts).
+   */
   readonly settled?: string | undefined;
   readonly unsummarised?: Unsummarised | undefined;
   /** Present if the answer has paused its turn. */
   readonly recipe?: Recipe | undefined;
-  /** Read it with `choicesIn`. */
+  /** Present if the answer had several choices. Read it with `choicesIn`, which validates it. */
   readonly choices?: Choices | undefined;
   /** The number of messages in the answer. */
   readonly count: number;
   readonly isComplete: boolean;
-  /** It is incomplete although nobody stopped it, so its program got an error. */
+  /**
+   * The answer is incomplete because the call failed, not because somebody stopped it. The program
+   * got an error.
+   */
   readonly brokeOff?: true | undefined;
   readonly head: JsonObject;
-  /** Repeated members by name. `withReceipt` takes here the places of those already stored. */
+  /**
+   * The response fields that repeat the request, by name. In the input of `withReceipt`, these are
+   * references to the values that earlier receipts store.
+   */
   readonly echo?: RepeatedFields | undefined;
 }
 
@@ -135,7 +178,10 @@ export function receiptOf(message: ItemMessage | undefined): Receipt | undefined
   return isReceipt(receipt) ? receipt : undefined;
 }
 
-/** Checks the members that the gateway computes with. The others are only compared for equality. */
+/**
+ * Validates only the fields that the gateway computes with. The others are just compared for
+ * equality, so a wrong type there is harmless.
+ */
 function isReceipt(value: unknown): value is Receipt {
   if (!isObject(value)) return false;
   const { request = '', count, head, echo, held = 'all', omitted } = value;
@@ -148,7 +194,7 @@ function isReceipt(value: unknown): value is Receipt {
   return echo === undefined || (isObject(echo) && Object.values(echo).every(isRepeatedField));
 }
 
-/** Undefined if the receipt has none, or a malformed one. */
+/** The receipt's recipe. Undefined if it is missing or malformed. */
 export function recipeIn(receipt: Receipt | undefined): Recipe | undefined {
   const { count, freshCount = 0, leftOut, window = { version: 0 } } = asObject(receipt?.recipe);
   const { version, budget } = asObject(window);
@@ -177,7 +223,10 @@ function isCount(value: unknown): boolean {
   return Number.isSafeInteger(value) && Number(value) >= 0;
 }
 
-/** The messages to store. An answer that broke off before its first word has none. */
+/**
+ * The answer's messages for storing, with the receipt on the last. Empty if the answer is
+ * incomplete and has no content.
+ */
 export function withReceipt(
   { messages, head, echo }: Answer,
   facts: Omit<Receipt, 'count' | 'head'>,
@@ -221,7 +270,10 @@ function echoOf(members: JsonObject, stored: RepeatedFields): RepeatedFields | u
   return entries.length === 0 ? undefined : Object.fromEntries(entries);
 }
 
-/** The places of the values that the newest of these answers has or refers to. */
+/**
+ * For each repeated field in the newest receipt that has any: its digest, and the seq of the
+ * message whose receipt stores its value.
+ */
 export function echoPlaces(messages: readonly StoredMessage[]): RepeatedFields {
   const newest = messages.findLast((message) => receiptOf(message)?.echo);
   const entries = Object.entries(receiptOf(newest)?.echo ?? {});
@@ -231,8 +283,8 @@ export function echoPlaces(messages: readonly StoredMessage[]): RepeatedFields {
 }
 
 /**
- * Drops the places that a fork may have inherited. They are seqs of its source, and a fork
- * renumbers its messages. The next answer then stores those values itself.
+ * Drops the references to stored values that a fork may have inherited. They are seqs of the source
+ * context, and a fork renumbers its messages. The next answer then stores those values itself.
  */
 export function ownPlaces(places: RepeatedFields, info: ContextInfo | null): RepeatedFields {
   const forkedSeq = info?.forked_from?.seq ?? 0;

@@ -7,21 +7,25 @@ import { itemKeysOf } from '../plan/history.ts';
 import { itemId, namedId } from '../plan/item-references.ts';
 import { hmac } from './hmac.ts';
 
-/** Checksums in one record. Older items are unknown. */
+/** Most checksums in one record. Older items of a longer history get none. */
 const SUMS_MAX = 4096;
-/** A growing history is recorded whole after so many items, because earlier records can be erased. */
+/**
+ * A record usually lists only the items added since the previous record. At each multiple of this
+ * many items it lists all again, because earlier records can be erased.
+ */
 const WHOLE_EVERY = 64;
 
 export interface Recording {
   /** The `checksum_key` of each context that has messages of the request. */
   readonly keys: readonly string[];
-  /** The record of the answer that the request continues. */
+  /** The checksums in the receipt of the answer that the request continues. */
   readonly before?: SentChecksums | undefined;
 }
 
 /**
- * An HMAC costs far more than a CRC, so the whole history gets one, as its digest. Single items get
- * theirs only if the record lists them: usually just those that `before` lacks.
+ * Builds the record of checksums for an answer's receipt. An HMAC costs far more than a CRC, so
+ * each item gets a CRC, and one HMAC over all CRCs is the history's digest. An item gets its own
+ * HMAC only if the record lists it: usually just the items that `before` lacks.
  */
 export function checksumsOf(messages: readonly ItemMessage[], { keys, before = 'all' }: Recording) {
   const crcs = crcsOf(messages);
@@ -40,7 +44,8 @@ export function checksumsOf(messages: readonly ItemMessage[], { keys, before = '
     count,
     key: sumOf(0),
     digest: digestOf(count),
-    // Lazy, because a cut or another attempt replaces this record before it is stored.
+    // Computed lazily, because a cut or another attempt may replace this record before it is
+    // stored.
     get sums(): string {
       return (listed ??= keyedList(crcs.subarray(SUM_BYTES * first), sumOf));
     },

@@ -1,4 +1,7 @@
-/** Ends a turn: stores its answer with its record, or takes its question back. */
+/**
+ * Ends a turn: stores the answer and its usage record. If there is no answer, removes the question
+ * again, unless the call was stopped.
+ */
 import { ApiError } from '../../base/errors.ts';
 import { stringFrom } from '../../base/json.ts';
 import type { Usage } from '../../contexts/index.ts';
@@ -20,7 +23,10 @@ interface End {
   readonly facts: PromptFacts;
 }
 
-/** Resolves to the error for the program if there is an answer, and it was not stored. */
+/**
+ * Stores the end of a turn. If an answer could not be stored, resolves to the error that the
+ * program should get. Never rejects.
+ */
 export async function storeEnd(
   protocol: Protocol,
   turn: OpenTurn,
@@ -50,9 +56,11 @@ function store(
   const log = answer && isComplete ? turn.logDigestOf?.(answer, turn) : undefined;
   const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain, choices, log });
   if (answer === null || messages.length === 0) {
-    // A model that declines gives its reason. Any other response without an answer is a failure.
+    // A model that declines to answer gives a stop reason. Any other response without an answer is
+    // recorded as a failure.
     const record = stopReasonOf(response) ? report : withoutAnswer(report);
-    // The question may be the cause, and would then spoil all later turns.
+    // Remove the question, unless the call was stopped. It may have caused the failure, and would
+    // then make all later turns fail too.
     return turn.open.endWith(record, { takeBack: status === 'stopped' ? null : turn.question });
   }
   const isReplaceable = !isComplete || isRefusal(answer) || choices !== undefined;
