@@ -9,7 +9,10 @@ import type { ModelBody, ModelRequest } from '../ingest/index.ts';
 import type { Requester } from '../service/index.ts';
 import type { Protocol } from './protocols/protocol.ts';
 
-/** Begins the answer to the program. Errors that are thrown before it become its answer. */
+/**
+ * Sets the status and headers of the HTTP response to the program. An error that is thrown before
+ * this is called becomes the response instead.
+ */
 export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerResponse;
 
 export interface Call {
@@ -19,7 +22,7 @@ export interface Call {
   readonly tenant: string;
   /** The application that the URL names. */
   readonly appName?: string;
-  /** That application's own model server, as of the call's arrival. */
+  /** The application's own model server, if it had one configured when the call arrived. */
   readonly endpoint?: Endpoint | undefined;
   /** Null for a GET. */
   readonly body: ModelBody | null;
@@ -29,20 +32,26 @@ export interface Call {
   readonly query: readonly string[];
   /** Calls `left` if the program leaves before the end of its answer. */
   readonly onLeave: (left: () => void) => void;
-  /** Resolves to true if the program has closed its connection by now, even if the node has not noticed. */
+  /**
+   * Resolves to true if the program has closed its connection, even if the close event has not been
+   * handled yet.
+   */
   readonly hasLeft: () => Promise<boolean>;
   readonly respond: Respond;
 }
 
-/** How a call comes to its conversation. `context` is a stored id. */
+/** The way in which a call identifies its conversation. `context` is a stored id. */
 export type Destination =
-  /** The path or a header names it. It is created if it is missing. */
+  /** The path or a header names the conversation, which is created if it is missing. */
   | { readonly kind: 'named'; readonly context: string }
-  /** The request goes on from it. It must exist, and a branch gets a context of its own. */
+  /**
+   * The request continues a conversation that must exist. If the request branches off from an
+   * earlier point, the branch gets a context of its own.
+   */
   | { readonly kind: 'stored'; readonly context: string }
-  /** The request begins it, under an id of the store's choice. */
+  /** The request starts a new conversation, under an id that the store chooses. */
   | { readonly kind: 'new'; readonly context: string }
-  /** It is looked up by the request's history. */
+  /** The conversation is looked up by the history in the request. */
   | { readonly kind: 'sought'; readonly app: App };
 
 /** The part of a call that concerns its conversation. */
@@ -50,36 +59,49 @@ export interface Turn {
   readonly protocol: Protocol;
   readonly body: ModelRequest;
   readonly destination: Destination;
-  /** The id of the response that the request goes on from. */
+  /** The id of the response that the request continues (`previous_response_id`). */
   readonly previous: string | null;
-  /** Its messages: only `new` ones, the `whole` history, or `any`, which the log must decide. */
+  /**
+   * The messages that the request carries: only `new` ones, or the `whole` history. With `any` it
+   * may be either, and a comparison with the log decides.
+   */
   readonly mode: 'new' | 'whole' | 'any';
-  /** Application, user and session, as metadata. The context gets those that it lacks. */
+  /** Metadata that names the application, user and session. The context gets the keys it lacks. */
   readonly owner: Readonly<Record<string, string>>;
   readonly from: Requester;
   /** The call may continue a conversation of another user. */
   readonly isShared: boolean;
-  /** Whether `Fastpaca-Task` declares a side request; null without that header. */
+  /**
+   * Whether the call is a side request, which is not stored in the conversation: the header
+   * `Fastpaca-Task` says so, or it continues a response with `store: false`. Null if neither
+   * applies and the header is absent.
+   */
   readonly isAside: boolean | null;
   readonly settings: {
     readonly token_budget?: number;
     readonly policy?: { readonly strategy: string };
     readonly recall_tokens?: number;
   };
-  /** Absent on a node without a file of applications, which leaves their settings as they are. */
+  /**
+   * The settings from FASTPACA_APPS_FILE. Absent on a node without that file: such a node leaves
+   * unchanged the settings that a context got from its application.
+   */
   readonly apps?: Pick<Apps, 'of'>;
   /** Rejects with ApiError if this application has reached its daily limit. */
   readonly assertBelowLimit?: (app: string) => Promise<void>;
-  /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
+  /**
+   * The condition for cutting a request that carries its own history: `never`, only after the model
+   * has found it too long (`ifTooLong`), or also when it exceeds the budget (`aboveBudget`).
+   */
   readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
   /** The call's application has `if_store_fails: "answer"`. */
   readonly answersUnstored: boolean;
   readonly isRetry: boolean;
   readonly idempotencyKey: string | null;
-  /** Identifies the key, or the subject of a token. Never stored as it is. */
+  /** Identifies the caller's API key, or the subject of its token. Never stored verbatim. */
   readonly caller: string;
   readonly rights: readonly Right[];
-  /** A free stored id that the caller may use. */
+  /** Returns an unused stored id for a new context, among the ids that the caller may access. */
   readonly newContext: () => string;
   /** The ids that the store has chosen for this call so far. */
   readonly ownIds: string[];
@@ -97,9 +119,15 @@ export interface App {
   readonly anonymousScope: string;
   /** The metadata of a new context. */
   readonly metadata: Readonly<Record<string, string>>;
-  /** The store may refuse the call for a limit, so the model must wait for it. */
+  /**
+   * The caller has a quota, so the store may refuse the call. The model is therefore not asked
+   * until the store has accepted the call.
+   */
   readonly isLimited: boolean;
-  /** The answer's headers wait for the context, which its audit line names. */
+  /**
+   * The call is audited. The audit line names the context, so the response headers are not sent
+   * until the context is known.
+   */
   readonly isAudited: boolean;
   /** The stored id of a new context. */
   readonly contextNamed: (name: string) => string;

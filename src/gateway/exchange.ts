@@ -1,4 +1,4 @@
-/** Runs the steps of one call in a conversation (index.ts), from its request to its answer's end. */
+/** Runs the steps of one call in a conversation (see index.ts), from request to response. */
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { ApiError } from '../base/errors.ts';
 import type { JsonObject } from '../base/json.ts';
@@ -36,7 +36,7 @@ export class Exchange {
     this.#stored = new StoredCall({ parts, call, abort }, this.#meter, this.#storeWait);
   }
 
-  /** Throws ApiError, unless the answer has begun. */
+  /** Throws ApiError only before the response has begun. Later errors are sent in the stream. */
   async run(): Promise<void> {
     if (this.#mayAskFirst()) {
       await assertWaiting(this.#call, this.#abort.signal);
@@ -53,13 +53,15 @@ export class Exchange {
   #mayAskFirst(): boolean {
     const { destination, isAside, isRetry, cuts, protocol, body } = this.#call;
     if (destination.kind !== 'sought' || isAside) return false;
-    // The model would be paid for an answer that the program does not get.
+    // If the store then refused the call for its quota, the model's answer would be paid for and
+    // discarded.
     if (destination.app.isLimited) return false;
     if (!this.#storeWait.isBounded && this.#parts.mayRefuseWrites()) return false;
     // The answer to a retry may be stored already.
     if (isRetry) return false;
     if (cuts !== 'ifTooLong') return cuts === 'never';
-    // The paused request may have been cut.
+    // This request resumes a paused turn. If the paused request was cut, this one needs the same
+    // cut, which only the conversation knows (prompts/paused-turns.ts).
     if (protocol.resumeTokenIn?.(body.fields) !== undefined) return false;
     if (this.#parts.omissions.hasScope(destination.app.scope)) return false;
     const { sizes } = this.#parts.upstream;
@@ -96,11 +98,14 @@ export class Exchange {
     }
   }
 
-  /** Repeats a refused attempt, of which the program sees nothing. */
+  /**
+   * Retries while the upstream refuses and a remedy exists. The program sees only the last attempt.
+   */
   async #repeat(start: Start, reply: Reply, first: Relayed): Promise<Relayed> {
     let relayed = first;
     while (relayed.refusal !== undefined && reply.mayRepeat) {
-      // An attempt that was paid is not repeated on a guess.
+      // Which content was refused is only a guess, so do not retry if the upstream may have charged
+      // for the attempt.
       if (relayed.refusal.kind === 'content' && !relayed.outcome.isRefused) break;
       if (!(await this.#prepareNext(start, relayed.refusal)) || !this.#call.body.isWhole) break;
       relayed = await reply.relay(await this.#send(), membersOf(start));
@@ -108,7 +113,7 @@ export class Exchange {
     return relayed;
   }
 
-  /** False if no other attempt can help. */
+  /** Changes the request, or waits, for a retry after `refusal`. False if no retry can help. */
   async #prepareNext(start: Start, refusal: Refusal): Promise<boolean> {
     switch (start.kind) {
       case 'turn':
@@ -152,7 +157,8 @@ export class Exchange {
     return this.#parts.sender.send(this.#call, {
       path: protocol.path,
       vendor: protocol,
-      // At an application's URL the upstream keeps what it would keep without the store.
+      // At an application's URL the program must behave as it would without the store, so the
+      // request keeps the members that ask the upstream to store state, such as `store`.
       changes: this.#call.destination.kind === 'sought' ? {} : protocol.changesOf(body.fields),
       usageRequest: protocol.usageRequestOf(body.fields),
       signal: this.#abort.signal,

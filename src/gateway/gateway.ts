@@ -1,4 +1,7 @@
-/** The gateway: calls for models, with the conversation in the store. It bounds and ends them. */
+/**
+ * The entry point for model calls. It picks the upstream, limits the number and the duration of
+ * calls, and ends them when the node stops.
+ */
 import { MODEL_ANSWERS_MS } from '../base/constants.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
@@ -23,9 +26,9 @@ import { StoredConversation } from './find/stored-conversation.ts';
 import { prependWindow } from './prompts/unstored-prompt.ts';
 
 const PROTOCOLS = [chatCompletions, responses, messages];
-/** A call may last this many times as long as the upstream may be silent. */
+/** The limit on a call's total duration, as a multiple of the upstream's idle timeout. */
 const TOTAL_FACTOR = 6;
-/** Time to store what was shown of the answers that a stop has ended. */
+/** Time reserved at shutdown to store the partial answers of the calls that were aborted. */
 const LAST_WRITES_MS = 1500;
 const CHECKPOINTS_MAX = 4096;
 const PAUSES_MAX = 4096;
@@ -44,9 +47,12 @@ export class Gateway {
   readonly #parts = new Map<Upstream, GatewayParts>();
   readonly #queue: FairQueue;
   readonly #calls = new Set<AbortController>();
-  /** Calls, and the writes that follow them. */
+  /** Running calls, and the writes that outlast them. `close` waits for both. */
   readonly #work = new Set<Promise<unknown>>();
-  /** An open connection may still bring a call, whose upstream is closed by then. */
+  /**
+   * Set by `close`. A call can still arrive on an open connection after the upstreams are closed,
+   * and is then refused with 503.
+   */
   #isClosed = false;
 
   constructor(options: GatewayOptions) {
@@ -70,7 +76,10 @@ export class Gateway {
     await this.#options.appUpstreams?.close();
   }
 
-  /** Whether such a call gets a key of the operator. Throws ApiError not_found. */
+  /**
+   * Whether a call to this API or endpoint is sent upstream with an API key that the operator has
+   * configured. Throws ApiError not_found.
+   */
   hasKey({ api, endpoint }: Pick<Call, 'api' | 'endpoint'>): boolean {
     return endpoint === undefined ? this.#upstreamFor(api).hasKey : endpoint.key !== null;
   }
@@ -86,7 +95,7 @@ export class Gateway {
     return PROTOCOLS.find((protocol) => protocol.path === path) ?? null;
   }
 
-  /** A call without a conversation. */
+  /** Forwards a call to the upstream without storing its messages (pass-on.ts). */
   passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
     const protocol = this.protocolAt(path);
     return this.#run(call, (parts, { signal }) =>
@@ -94,7 +103,10 @@ export class Gateway {
     );
   }
 
-  /** A call such as for a count of tokens that names a stored conversation. The upstream gets its window. */
+  /**
+   * Forwards a call that refers to a stored conversation but adds nothing to it, such as a token
+   * count. The conversation's window is put before the request's messages.
+   */
   async passOnAfter(path: string, call: ModelCall, context: string): Promise<void> {
     const conversation = new StoredConversation(this.#options, context, call.client);
     const info = await conversation.info();
@@ -108,13 +120,17 @@ export class Gateway {
     return this.#run(call, (parts, abort) => new Exchange(parts, call, abort).run());
   }
 
-  /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */
+  /**
+   * Reads a stored response of the Responses API. The returned `remove` deletes the response's
+   * input messages as well as its output. Throws ApiError not_found.
+   */
   async response(context: string, id: string, client: ClientName) {
     const { store } = this.#options;
     const conversation = new StoredConversation(this.#options, context, client);
     const { last, seqs } = await conversation.response(id);
     const response = responses.responseOf(await conversation.answerEndingWith(last));
-    // Oldest first, so that a repeated call still finds the receipt.
+    // The receipt that identifies the response is on its last message. Remove that message last, so
+    // that a retry of an interrupted removal still finds the response.
     const remove = async (): Promise<void> => {
       for (const seq of seqs)
         await store.removeMessage(context, { seq, id: '' }, { ifVersion: -1, erase: false });

@@ -1,4 +1,7 @@
-/** A read-only list whose elements are made when they are first read. Reading throws what `make` throws. */
+/**
+ * Like `sources.map(make)`, but computes each element when it is first read. Reading an element can
+ * therefore throw whatever `make` throws.
+ */
 export function lazyMap<S, T>(
   sources: readonly S[],
   make: (source: S, index: number) => T,

@@ -1,11 +1,14 @@
 /** Coalesces small writes on one timer while they are many and the event loop is busy. */
 
 const PACE_MS = 50;
-/** The load is judged over at least this time. */
+/** The minimum period over which the load is measured. */
 const SAMPLE_MS = 250;
-/** About twenty answers of a model at once. */
+/** The write rate from which the node may count as busy: about twenty concurrent answer streams. */
 const BUSY_WRITES_PER_MS = 1;
-/** Low, because the kernel and LevelDB's threads need the same cores. */
+/**
+ * The event loop utilization from which the node may count as busy. The threshold is low because
+ * the kernel and LevelDB's threads need the same cores.
+ */
 const BUSY_SHARE = 0.2;
 
 /** Milliseconds that the event loop has worked and waited so far. */
@@ -22,7 +25,10 @@ export class Pacer {
     this.#times = times;
   }
 
-  /** Calls `flush` now, or within PACE_MS and then once for all its writes. */
+  /**
+   * Calls `flush` at once, unless the node is busy. A busy node defers it by up to PACE_MS, and
+   * calls it once for all writes of that period.
+   */
   pace(flush: () => void): void {
     this.#writes++;
     if (this.#due.size === 0) {

@@ -14,17 +14,22 @@ import type { Sender } from './send/sender.ts';
 export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
   readonly metrics: Pick<Metrics, 'modelCalled'> & { readonly callsUnstored: { inc(): void } };
-  /** Takes work that outlasts its answer, so that a stop waits for it. It must not reject. */
+  /**
+   * Registers work that continues after the response, so that shutdown waits for it. The promise
+   * must not reject.
+   */
   readonly later: (work: Promise<unknown>) => void;
-  /** Absent without an embedding model. */
+  /** Reads windows that use recall by meaning. Absent if no embedding model is configured. */
   readonly windows?: Reads | undefined;
   readonly sender: Sender;
   readonly pacer: Pacer;
   readonly omissions: OmissionMemory;
   readonly checkpoints: LruCache<Checkpoint>;
-  /** Paused turns by their tokens (prompts/paused-turns.ts). */
+  /** Cache of paused turns, keyed by their resume tokens (prompts/paused-turns.ts). */
   readonly pauses: LruCache<{ readonly recipe: Recipe; readonly context: string }>;
-  /** A disk is low, or a group may lack its quorum. */
+  /**
+   * Whether the store may refuse writes now: a disk is nearly full, or a group may lack a quorum.
+   */
   readonly mayRefuseWrites: () => boolean;
 }
 

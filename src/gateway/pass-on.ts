@@ -1,4 +1,7 @@
-/** A call without a conversation. The gateway only asks for its usage, and keeps only its numbers. */
+/**
+ * Forwards a call that belongs to no conversation. The gateway asks the upstream to report the
+ * usage, and records that for the bill. It stores no messages.
+ */
 import { createParser } from 'eventsource-parser';
 import { isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
@@ -11,19 +14,25 @@ import { promptTokensOf } from './plan/payer.ts';
 import type { Protocol } from './protocols/protocol.ts';
 import { isStream, relayAnswer, relayBytes, relayStream } from './relay/relay.ts';
 
-/** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
+/**
+ * The longest time that the end of a response waits for its billing record to be written. The wait
+ * is bounded because these calls must be answered even while the store has no quorum.
+ */
 export const RECORD_WAIT_MS = 1000;
-/** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
+/**
+ * The members of a response that the billing record needs. Only these are parsed, because the rest
+ * can be megabytes of embeddings.
+ */
 const RECORDED = ['model', 'service_tier', 'usage', 'error', 'output', 'tools', 'tool_usage'];
 const BEGINNING_BYTES = 4096;
-/** Calls without a protocol that are paid by the tokens of their text. */
+/** Paths that have no Protocol, but are billed by the tokens of their text. */
 const TEXT_PATHS = ['/embeddings', '/completions'];
 
 export interface Passing {
   readonly path: string;
-  /** Null: a call that has no conversation anywhere, such as for embeddings. */
+  /** Null for a path whose calls never have a conversation, such as `/embeddings`. */
   readonly protocol: Protocol | null;
-  /** Members that the upstream gets otherwise. */
+  /** Members of the request to override for the upstream. Undefined removes a member. */
   readonly changes: JsonObject;
   readonly signal: AbortSignal;
 }
@@ -51,7 +60,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
     const read = isStream(given) ? lastUsageEvent : recordedMembers;
     return relayBytes(maskedAnswer(given), relay, (body) => withInputTokens(read(body)));
   });
-  // A GET, such as for the list of models, makes nothing.
+  // A GET, such as for the list of models, generates nothing and is not billed.
   if (call.body !== null) {
     const mayBeFree = protocol === null && !isCounted;
     const ledger = { tenant: call.tenant, app: call.appName };

@@ -1,9 +1,12 @@
-/** Bounds the time that one call waits for the store, if its application has `if_store_fails: "answer"`. */
+/**
+ * Bounds the time that one call waits for the store, if its application has `if_store_fails:
+ * "answer"`.
+ */
 import { within } from '../base/pause.ts';
 import { isStoreFailure } from '../models/index.ts';
 import type { RunningCall } from './parts.ts';
 
-/** Limit of all waits of one call together. It outlasts most elections. */
+/** The limit on the total time that one call waits. It is longer than most Raft elections. */
 const WAIT_MS = 1500;
 /** The limit while the node knows of a low disk or a missing quorum. */
 const TROUBLED_WAIT_MS = 500;
@@ -15,7 +18,8 @@ export class StoreWait {
   #waitedMs = 0;
 
   constructor({ parts, call }: RunningCall) {
-    // Other requests need the history that the store has.
+    // Only a request whose conversation is looked up by its history is sure to carry all its
+    // messages. Any other request may need the stored history, so it cannot skip the store.
     this.isBounded = call.answersUnstored && call.destination.kind === 'sought';
     this.#parts = parts;
   }
@@ -26,8 +30,11 @@ export class StoreWait {
   }
 
   /**
-   * Null if the call goes on without the result. The work is not ended. `modelMs`: the time for
-   * which it may wait for a model, which is no failure of the store.
+   * Waits for `work`, an operation of the store. Returns null if the wait times out or the store
+   * fails: the call then continues without the result, and `work` is not cancelled.
+   *
+   * `modelMs` is extra time in which `work` may wait for the embedding model. It does not count
+   * towards the limit, because a slow model is no failure of the store.
    */
   async wait<T>(work: Promise<T>, modelMs = 0): Promise<T | null> {
     if (!this.isBounded) return work;

@@ -37,18 +37,24 @@ interface Unstored {
   readonly error?: ApiError;
 }
 
-/** How the store has taken a call that goes to the model. */
+/**
+ * The result of beginning a call in the store: an open turn, an open side request, or nothing
+ * stored.
+ */
 export type Start = AttemptedTurn | OpenAside | Unstored;
 
 export class StoredCall {
   /** Headers that the gateway adds to the answer. */
   readonly headers: OutgoingHttpHeaders = {};
   readonly #running: RunningCall;
-  /** Ends the call of the model. */
+  /** Aborts the request to the model. */
   readonly #abort: AbortController;
   readonly #meter: CallMeter;
   readonly #storeWait: StoreWait;
-  /** Chunks for the call's draft, until the call has begun. Null once it goes on without the store. */
+  /**
+   * The destination of streamed chunks: a buffer until the call has begun in the store, then the
+   * open call with its draft. Null once the call continues without the store.
+   */
   #draft: OpenCall | string[] | null = [];
 
   constructor(running: RunningCall, meter: CallMeter, storeWait: StoreWait) {
@@ -68,7 +74,10 @@ export class StoredCall {
     return start;
   }
 
-  /** Begins once the request is on its way. Only a call of the returned function waits for that. Throws ApiError invalid_request. */
+  /**
+   * Begins the call in the store in the background, while the model is already being asked. The
+   * returned function waits for the result. Throws ApiError invalid_request.
+   */
   beginMeanwhile(): () => Promise<Start> {
     const beginning = this.#beginOrAbort(findingsOf(this.#running)).finally(() =>
       this.#running.call.body.wait(),
@@ -96,7 +105,10 @@ export class StoredCall {
     return undefined;
   }
 
-  /** `findings` hold the parsed messages, so they must not outlast this. */
+  /**
+   * `findings` hold the parsed messages, which take much memory. Keep no reference to them after
+   * this method, because the call may then wait long for the model.
+   */
   async #begin(findings: Findings): Promise<Start | Replay> {
     const { parts, call } = this.#running;
     const begun = await beginCall(this.#running, findings, this.#meter);
@@ -133,13 +145,16 @@ export class StoredCall {
   }
 
   /**
-   * A command that was on its way has begun the call after all. An erasure does not depend on this:
-   * it finds that command's context, or its fence refuses the command (records/people/erasure-fences.ts).
+   * Undoes a begin command that was applied after the call had stopped waiting for the store.
+   *
+   * An erasure is complete even if this cleanup fails: either the erasure finds the context that
+   * the command wrote, or its fence refuses the command (records/people/erasure-fences.ts).
    */
   async #undo(begun: OpenTurn | OpenAside): Promise<void> {
     const { parts, call } = this.#running;
     await begun.open.cancel(begun.kind === 'turn' ? begun.question : null);
-    // No empty chat stays, unless a retry needs the id that its key gives.
+    // Remove a context that this call created, because it is now empty. With an Idempotency-Key it
+    // stays: its id derives from the key, and a retry needs that id again.
     if (begun.isCreated && call.idempotencyKey === null)
       await persist(() => parts.store.purge(begun.conversation.context));
   }
@@ -165,7 +180,10 @@ export class StoredCall {
     return error;
   }
 
-  /** The model may have been paid, so the bill has the call. */
+  /**
+   * Ends a call whose messages were not stored. The model may have charged for it, so its usage is
+   * still recorded for the bill.
+   */
   async #endUnstored({ error }: Unstored, outcome: CallOutcome): Promise<ApiError | undefined> {
     const { parts, call } = this.#running;
     const isQueued = error === undefined;
@@ -176,7 +194,10 @@ export class StoredCall {
     return error;
   }
 
-  /** Its usage calibrates the context only if the model has read the whole window. */
+  /**
+   * Builds the call's usage report. The report names a window version, and so calibrates the
+   * context's token counts, only if the model has read that whole window.
+   */
   async #reportOf(outcome: CallOutcome, attempts: Attempts): Promise<Usage> {
     const report = await this.#meter.report(outcome, attempts.version);
     if (outcome.status !== 'completed') return report;
@@ -185,7 +206,11 @@ export class StoredCall {
   }
 }
 
-/** An erasure or a stop still ends the call of the model. The expiry of its draft does not. */
+/**
+ * Returns the abort controller for the store's side of a call that may continue without the store.
+ * Aborting the model's side always aborts the store's. The reverse holds for an erasure or a
+ * shutdown, but not for a failure of the store, such as the expiry of the draft.
+ */
 function storeAbortOf(model: AbortController, storeWait: StoreWait): AbortController {
   const store = new AbortController();
   model.signal.addEventListener('abort', () => store.abort(model.signal.reason));
