@@ -1,6 +1,8 @@
 /**
- * Finds the earlier contents of a conversation that its model refuses. An attempt that succeeds is
- * paid and final, so a call only guesses, and later calls restore the contents that were not the cause:
+ * Finds the earlier contents (texts and files) of a conversation that its model refuses. An attempt
+ * that succeeds is paid for and becomes the answer, so one call cannot bisect to the end. It omits
+ * a guessed group of contents. Later calls send that group again (a trial), and so restore the
+ * contents that were not the cause:
  *
  *   contents   1 2 3 4 5 6 7 8      the server refuses 4, and does not say so
  *   call 1     - - 3 4 5 6 7 8      refused
@@ -13,15 +15,28 @@
 import type { ContentRefusal } from '../../models/index.ts';
 import type { Content } from '../protocols/contents.ts';
 
-/** Groups to guess among. They are few, because each guess sends the question again, which may be what the server refuses. */
+/**
+ * The number of groups into which the history is split for guessing. It is small because the server
+ * may be refusing the new question, and each guess sends that question again.
+ */
 const GUESSED_GROUPS = 4;
 const TRIALS_MAX = 2;
-/** Links expire together, and a server names one at a time. Beyond this count, all files are omitted. */
+/**
+ * The most files that one call omits one by one, as refusals name them. Links tend to expire
+ * together, and a server names only one per refusal. So past this count all earlier files are
+ * omitted at once.
+ */
 const NAMED_MAX = 10;
 const REPEATS_MAX = 16;
-/** Delay before a single content is retried once, since its host may have been down. */
+/**
+ * Delay before the one trial of a single omitted content. The content may be a link whose host was
+ * down for a while.
+ */
 const TRIAL_DELAY_MS = 600_000;
-/** Consecutive declined questions after which the history is omitted too. */
+/**
+ * After the model has declined this many questions in a row, the earlier history is suspected and
+ * omitted too.
+ */
 const DECLINED_MAX = 3;
 
 export interface Suspect extends Content {
@@ -38,11 +53,14 @@ interface Group {
   readonly dueAt: number;
 }
 
-/** The checksums of omitted contents: `refused` for good, `groups` until their trial. A receipt stores it. */
+/**
+ * The state of the search between calls, stored in a receipt. It lists omitted contents by
+ * checksum: those in `refused` stay out permanently, those in `groups` until their trial.
+ */
 export interface SearchState {
   readonly refused: readonly number[];
   readonly groups: readonly Group[];
-  /** The questions that were declined since the last answer. */
+  /** The number of questions that the model has declined since its last answer. */
   readonly declined: number;
 }
 
@@ -57,7 +75,7 @@ export class OmissionSearch {
   #refused: readonly number[];
   #groups: Group[];
   readonly #declined: number;
-  /** The group that this attempt sends again. */
+  /** The group on trial: omitted so far, and sent again in this attempt. */
   #trial: Group | undefined;
   #guess: readonly number[] = [];
   /** The remaining guesses. Null before the first. */
@@ -112,7 +130,10 @@ export class OmissionSearch {
     return this.#guess.length > 0;
   }
 
-  /** The state after an answer. It keeps only `leftOut`: other sums were accepted or have left the window. */
+  /**
+   * The state to store after an answer. It keeps only the checksums in `leftOut`, because the model
+   * has accepted the other contents, or they have left the window.
+   */
   afterAnswer(leftOut: ReadonlySet<number>): SearchState {
     this.#addGroup(this.#guess);
     const stays = (sum: number) => leftOut.has(sum);
@@ -124,7 +145,11 @@ export class OmissionSearch {
     };
   }
 
-  /** The state after a decline. The attempt was paid, so only the next call omits the sums of `turn`. */
+  /**
+   * The state to store after the model has declined to answer. `turn` has the checksums of the
+   * question and of the model's reply. A declined attempt is paid for and is not retried, so these
+   * contents are omitted only from the next call on.
+   */
   afterDecline(turn: readonly number[], suspects: readonly Suspect[]): SearchState {
     this.#addGroup(this.#guess);
     if (this.#trial !== undefined) {
@@ -172,13 +197,19 @@ function isMeant({ subject }: ContentRefusal, content: Content): boolean {
   return subject === 'file' ? isFile(content) : subject === content.kind;
 }
 
-/** The file that the refusal names. The longest address wins, because one may begin with another. */
+/**
+ * The file whose address appears in the refusal's text. The longest match wins, because one address
+ * may be a prefix of another.
+ */
 function namedAmong(sent: readonly Suspect[], { words }: ContentRefusal): Suspect | undefined {
   const named = sent.filter((one) => isFile(one) && words.includes(one.value));
   return named.toSorted((a, b) => b.value.length - a.value.length)[0];
 }
 
-/** The guesses in order: the failed or named message, each of a few groups, then everything. */
+/**
+ * The sets of checksums to try omitting, in order: the messages that failed before or that the
+ * refusal points to, then each of a few groups of the history, then the whole history.
+ */
 function guessesAmong(old: readonly Suspect[], refusal: ContentRefusal): number[][] {
   const all = sumsOf(old);
   const named = sumsOf(old.filter(({ index, hasFailed }) => hasFailed || index === refusal.index));

@@ -1,6 +1,7 @@
 /**
- * Leaves out of one turn's request the earlier texts and files that its model refuses. The log keeps
- * them. Receipts name them by keyed checksums, so an erasure leaves no trace of them there.
+ * Omits from one turn's request the earlier texts and files that its model refuses. They stay in
+ * the log. Receipts identify them only by keyed checksums, so that a receipt reveals nothing about
+ * a content that has been erased.
  */
 import { crc32 } from 'node:zlib';
 import { reasonOf, type JobLog } from '../../base/job.ts';
@@ -33,7 +34,10 @@ import {
   type Suspect,
 } from './find-refused.ts';
 
-/** Checksums in one receipt. A larger state is not stored, and the next call repeats the search. */
+/**
+ * The most checksums that one receipt stores. A larger search state is not stored, and the next
+ * call repeats the search.
+ */
 const SUMS_MAX = 4096;
 
 interface Options {
@@ -45,8 +49,9 @@ interface Options {
 }
 
 /**
- * The interface of this folder for one turn: `apply` before each attempt, `afterRefusal` after a
- * refused one, and `finish` at the end. No method throws, because a fault here must not fail a call.
+ * The interface of this module for one turn: call `apply` before each attempt, `afterRefusal` after
+ * a refused attempt, and `finish` at the end. No method throws, because a fault here must not fail
+ * a call.
  */
 export class Omissions {
   /** The indexes, among the prompt's contents, of those that the last attempt left out. */
@@ -62,7 +67,7 @@ export class Omissions {
   #search: OmissionSearch | null = null;
   /** The checksums of the contents that the last attempt left out. */
   #sums: ReadonlySet<number> = new Set();
-  /** The receipt's description of the last attempt. Null if it left nothing out. */
+  /** The receipt members that describe the last attempt. Null if that attempt omitted nothing. */
   #record: PromptFacts | null = null;
   #summing: ((value: string) => number) | undefined;
 
@@ -98,7 +103,10 @@ export class Omissions {
     return this.#guarded(() => this.#afterRefusal(refusal)) ?? false;
   }
 
-  /** Learns from the response. Returns members of its receipt, which override the prompt's. */
+  /**
+   * Updates the search state from the response. Returns members for the answer's receipt, which
+   * override those from `Prompt.facts`.
+   */
   finish(response: JsonObject): PromptFacts {
     return { ...this.#record, omitted: this.#guarded(() => this.#afterResponse(response)) };
   }
@@ -138,7 +146,8 @@ export class Omissions {
     const texts = leftOut.filter((content) => !isFile(content));
     this.#record = {
       differs: prompt.differs ?? { sent: kept.length, kept: kept.length },
-      // A message counts as sent if its text was, even without its files.
+      // The record of sent messages includes a message whose text was sent, even if its files were
+      // omitted.
       held: prompt.checksumsOf(without(chosen, texts)),
       leftOut: { texts: texts.length, files: leftOut.length - texts.length },
     };
@@ -170,7 +179,10 @@ export class Omissions {
     return { ...state, model: this.#model };
   }
 
-  /** The request was sent before its conversation was known, so it still had the refused contents. */
+  /**
+   * Whether the request went to the model before its conversation was found. It then still had the
+   * contents that the conversation knows to be refused, so its failure says nothing new.
+   */
   get #wasSentEarly(): boolean {
     return this.#search === null && sumsIn(this.#before).length > 0;
   }
@@ -193,7 +205,11 @@ export class Omissions {
     return contentsOf(unanswered(this.#options.call.body.messages)).map(({ value }) => value);
   }
 
-  /** The values of the unanswered messages, without a prefill: a fallback adds one to the same question. */
+  /**
+   * The values of the unanswered messages, without a prefill (the beginning of the answer). A
+   * client that falls back to another model resends the question with a prefill, and that must
+   * count as the same question.
+   */
   #question(): string[] {
     const asked = withoutPrefill(unanswered(this.#options.call.body.messages));
     return contentsOf(asked).map(({ value }) => value);
@@ -210,7 +226,8 @@ export class Omissions {
   }
 
   #suspectsIn(chosen: MessageList): Suspect[] {
-    // A window may join the question with older messages, so position cannot identify it.
+    // New contents are recognised by value and not by position, because a window may merge the
+    // question with older messages.
     const asked = this.#unanswered();
     const kept = this.#options.memory.failedAmong(this.#scope, this.#question()).values;
     const failed = new Set(kept);
@@ -220,7 +237,8 @@ export class Omissions {
       ...content,
       sum: this.#sumOf(content.value),
       hasFailed: failed.has(content.value),
-      // Equal screenshots count against a limit, so only the newest is safe.
+      // An older copy of a new file, such as an identical screenshot, is not new. Each copy counts
+      // against the server's limit on files, so older copies must remain omittable.
       isNew: values.has(content.value) && (content.index >= start || !isFile(content)),
     }));
   }
@@ -241,8 +259,9 @@ export class Omissions {
 }
 
 /**
- * Computes the checksum of each content once, because every attempt needs those of the whole history.
- * A content that `before` names by an XTEA checksum keeps that name.
+ * Returns a memoized checksum function, because every attempt needs the checksums of the whole
+ * history. Older receipts used XTEA checksums: a content that `before` lists under its XTEA
+ * checksum keeps that checksum, so that it still matches.
  */
 function summing(keys: readonly string[], before: SearchState): (value: string) => number {
   const sumOf = keyedSum(keys, hmac);

@@ -1,4 +1,7 @@
-/** Per-node caches of refusals, for calls that stored no receipt or have not read one yet. */
+/**
+ * Per-node caches of refusals. They serve where receipts cannot: a failed call stores no receipt,
+ * and a call that has not yet found its conversation has read none.
+ */
 import { hash } from 'node:crypto';
 import { LruCache } from '../../base/lru-cache.ts';
 import { sumsIn, type SearchState } from './find-refused.ts';
@@ -12,14 +15,19 @@ const ENTRY_SUMS = 50;
 
 type Failure = 'refused' | 'declined';
 
-/** A scope is an application or a named context. */
+/**
+ * Entries are kept per scope: the `App.scope` of a call that is matched by its history, or else the
+ * id of its context.
+ */
 export class OmissionMemory {
-  /** Search states of calls that the model declined without output, which stored no receipt. */
+  /** Search states of calls that the model declined without output. Such calls store no receipt. */
   readonly unanswered = new LruCache<SearchState>(
     SUMS_MAX,
     (state) => ENTRY_SUMS + sumsIn(state).length,
   );
-  /** Expiry times of the scopes in which a conversation leaves something out. */
+  /**
+   * The scopes in which some conversation omits contents, each with the expiry time of that entry.
+   */
   readonly #scopes = new LruCache<number>(SCOPES_MAX, () => 1);
   /** Failed questions, by digest. */
   readonly #questions = new LruCache<Failure>(QUESTIONS_MAX, () => 1);
@@ -30,7 +38,10 @@ export class OmissionMemory {
     this.#questions.keep(digestsOf(scope, values).at(-1) ?? '', failure);
   }
 
-  /** Returns the leading values that have failed before: programs keep such a question and add the next. */
+  /**
+   * Returns the longest proper prefix of `values` that is a question which has failed before.
+   * Programs often keep a failed question in their history, and append the next question to it.
+   */
   failedAmong(scope: string, values: readonly string[]) {
     const failures = digestsOf(scope, values.slice(0, -1)).map((each) => this.#questions.get(each));
     const last = failures.findLastIndex((failure) => failure !== undefined);
@@ -42,7 +53,10 @@ export class OmissionMemory {
     this.#scopes.keep(scope, Date.now() + SCOPE_MS);
   }
 
-  /** Whether a request must wait for its conversation, which may know of refused contents. */
+  /**
+   * Whether a conversation in this scope has recently had contents refused. If so, a request must
+   * not be sent before its conversation is found, whose receipt lists the contents to omit.
+   */
   hasScope(scope: string): boolean {
     return (this.#scopes.get(scope) ?? 0) > Date.now();
   }
