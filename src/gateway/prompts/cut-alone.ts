@@ -1,4 +1,7 @@
-/** Cuts a request while the store cannot give its window. The newest messages replace the window. */
+/**
+ * Cuts a request without the store, when no window can be read. The request's own newest messages
+ * serve as the window.
+ */
 import { dialectOf } from '../../messages/dialects.ts';
 import { listBytes } from '../../ingest/index.ts';
 import type { ModelCall } from '../call.ts';
@@ -10,17 +13,19 @@ import { acceptLoss, losesTask } from './lost-task.ts';
 /** The newest messages' share of the bytes. The rest is for the system prompt and the tasks. */
 const TAIL_SHARE = 0.7;
 
-/** Aims at so many bytes of messages. False if the request cannot be shorter than it is. */
+/** Cuts the request to about `bytes` bytes of messages. Returns false if no cut is made. */
 export function cutAlone(
   { protocol, body, cuts }: ModelCall,
   bytes: number,
   { isBudgetSet = false } = {},
 ): boolean {
-  // The answer so far does not count, so that a resumed turn gets the cut of the paused one.
+  // Ignore the partial answer at the end of a resumed request, so that the request is cut exactly
+  // as the paused request was.
   const asked = protocol.resumeTokenIn ? withoutPrefill(body.messages) : body.messages;
   if (cuts === 'never' || asked.length === 0 || listBytes(asked) <= bytes) return false;
   const request = [...protocol.messagesOf({ fields: body.fields, messages: asked })];
-  // A system prompt that is a member of its own counts as a message.
+  // `request` has an extra first message if the system prompt is a separate member of the body,
+  // like Anthropic's `system`. `first` is that offset.
   const first = request.length - asked.length;
   let room = TAIL_SHARE * bytes;
   const tailStart = 1 + asked.findLastIndex(({ json }) => (room -= json.length) < 0);

@@ -1,4 +1,7 @@
-/** Builds the cut of a program's own history that imitates one window. The same input gives the same cut. */
+/**
+ * Cuts the history that a program sent down to the messages that correspond to a stored window. The
+ * cut is deterministic, so that a resumed turn can rebuild it (paused-turns.ts).
+ */
 import { stringFrom } from '../../base/json.ts';
 import { dialectOf } from '../../messages/dialects.ts';
 import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
@@ -17,7 +20,7 @@ import {
   isQuestion,
 } from './cut-request.ts';
 
-/** A read for this budget leaves out nothing of the stored window. */
+/** A budget so large that a read returns the whole stored window. */
 const WHOLE_BUDGET = 2 ** 31 - 1;
 
 export interface StoredSummary {
@@ -31,18 +34,20 @@ interface Input extends CutRules {
   /** The messages of `body`, parsed. */
   readonly request: readonly ItemMessage[];
   readonly freshCount: number | undefined;
-  /** Sent if the window has none. */
+  /** The summary to insert if the window has none. */
   readonly summary?: StoredSummary | undefined;
 }
 
 export interface OwnCut {
   readonly messages: MessageList;
-  /** The request's messages among them. */
+  /** The messages of the cut that come from the request, so neither a summary nor passages. */
   readonly own: readonly ItemMessage[];
   readonly freshCount: number;
   readonly equalsWindow: boolean;
   readonly hasSummary: boolean;
-  /** Tokens by which the texts of `own` exceed the window's. Negative if they are shorter. */
+  /**
+   * Tokens by which the texts of `own` exceed those of the window. Negative if they are shorter.
+   */
   readonly addedTokens: number;
 }
 
@@ -51,19 +56,22 @@ export function cutByWindow({ fields, messages: list }: Window, input: Input): O
   const shown = list.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages: list });
   const alternates = dialectOf('', fields.dialect).alternates === true;
   const chosen = new Set(chooseMessages(request, shown, { isExact, alternates, budget }));
-  // A system prompt that is a member of its own counts as a message.
+  // `request` has an extra first message if the system prompt is a separate member of the body,
+  // like Anthropic's `system`. `first` is that offset.
   const first = request.length - body.messages.length;
   const places = body.messages.map((message, i) => (chosen.has(first + i) ? [message] : []));
   const dropped = body.messages.filter((_, i) => !chosen.has(first + i));
   let freshCount = input.freshCount ?? request.length;
 
   const mayAdd = dropped.length > 0 && !alternates && !request.some(isCompaction);
-  // The passages of another history may have what the program has left out.
+  // Recalled passages come from the log. Add them only if the log equals the request, or they could
+  // bring back text that the program has removed.
   const content = mayAdd && isExact ? fields.recalled?.text : undefined;
   if (content) {
     const question = request.findLastIndex(isQuestion);
     places[question - first]?.unshift(WireMessage.of({ role: 'user', content }));
-    // The thinking of earlier turns has followed other passages.
+    // Thinking is valid only after the messages that preceded it. Earlier turns had other passages,
+    // so only the answers of this turn keep their thinking.
     freshCount = Math.min(freshCount, request.slice(question).filter(isAnswer).length);
   }
   const summaryAt = mayAdd && takesSummary ? shown.findIndex(isSummary) : -1;
@@ -91,7 +99,10 @@ function validMessages({ kept, dropped }: Choice, freshCount: number, { protocol
   return protocol.validCut?.({ kept: fresh, dropped }, body) ?? fresh;
 }
 
-/** The summary of the stored window, which a read may have no room for. Throws ApiError. */
+/**
+ * Reads the summary of the stored window at `version`. It reads without a budget, because a smaller
+ * window may drop the summary. Throws ApiError.
+ */
 export async function storedSummary(
   conversation: StoredConversation,
   protocol: Protocol,
@@ -108,7 +119,10 @@ function isSummary({ parts: [part] }: ItemMessage): boolean {
   return stringFrom(part?.['text']).startsWith(SUMMARY_PREFIX);
 }
 
-/** A window of the Responses API has its system prompt elsewhere. */
+/**
+ * Drops system messages before a comparison: a window of the Responses API has its system prompt in
+ * `instructions`, and not among its messages.
+ */
 function spoken(messages: readonly ItemMessage[]): ItemMessage[] {
   return messages.filter((message) => !isSystem(message));
 }

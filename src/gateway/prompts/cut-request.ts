@@ -1,11 +1,13 @@
 /**
- * Chooses the messages of a request that stand for a window of its conversation. The window decides
- * how many answers stay, so the choice is as stable as the window is:
+ * Chooses which messages of a request to keep, so that the result corresponds to a window of its
+ * conversation. The window decides how many answers stay, so the choice is as stable from call to
+ * call as the window is:
  *
  *   request   system   rules   task 1   A1   task 2   A2   task 3   A3   result   A4   result
  *   choice    system   rules                 task 2        task 3                 A4   result
  *
- * The tasks are found in the request, because the window may be of another history.
+ * The tasks (the user's messages, see contexts/window/tasks.ts) are taken from the request and not
+ * from the window, because the stored history may differ from the request's.
  */
 import { directivesInForce } from '../../messages/directives.ts';
 import type { JsonObject } from '../../base/json.ts';
@@ -17,21 +19,27 @@ import { itemsOf } from '../plan/history.ts';
 import { isReference, isSystem, promptOf } from '../plan/log-changes.ts';
 import { kindOfMessage } from '../plan/message-kinds.ts';
 
-/** The first messages' share of the budget. It is below the window's quarter, because bytes only estimate tokens. */
+/**
+ * The share of the budget for the user's messages before the first answer. A window allows them a
+ * quarter. This is lower, because tokens are only estimated from bytes here.
+ */
 const OPENING_SHARE = 0.2;
 
 type Messages = readonly ItemMessage[];
 
 interface Options {
-  /** The window is of this very history, so a question that it lacks was too large for it. */
+  /**
+   * The log has exactly the request's messages. So if the window lacks a question, that question
+   * was too large for the window.
+   */
   readonly isExact: boolean;
-  /** The chat template wants questions and answers in turn. */
+  /** The model's chat template requires user and assistant messages to alternate. */
   readonly alternates: boolean;
   /** The tokens that the cut aims at. The window may be smaller. */
   readonly budget: number;
 }
 
-/** Indexes into `request`, ascending. */
+/** Returns the indexes of the messages of `request` to keep, ascending. */
 export function chooseMessages(request: Messages, window: Messages, options: Options): number[] {
   const { isExact, alternates, budget } = options;
   const answers = answerStarts(request);
@@ -48,7 +56,8 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const tasks = keptTasks(request, layout);
   const kept = new Set(alternates ? tasks.slice(-1) : tasks);
 
-  // The questions of the oldest answer that stays. The window may have them in other words.
+  // Keep the questions that led to the oldest kept answer. If the log differs from the request, the
+  // window may word them differently, so the last of them is kept without a match.
   const lastQuestion = asked.findLast(({ index }) => index < tailStart)?.index ?? 0;
   const turnStart = answers.findLast((start) => start < lastQuestion) ?? 0;
   if ((!isExact || alternates) && tailStart !== newestQuestion) kept.add(lastQuestion);
@@ -56,16 +65,21 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
     if (index >= newestQuestion || (index >= turnStart && shown.includes(key))) kept.add(index);
   }
   for (const index of outdatedTasks(kept, layout)) kept.delete(index);
-  // Such a template needs an answer between the task and the next question.
+  // An alternating template needs an answer between two user messages, so keep the step before each
+  // kept user message but the first.
   const parted = alternates ? [...kept].toSorted((a, b) => a - b).slice(1) : [];
   const steps = parted.map((index) => index - 1).filter((index) => !kept.has(index));
   steps.push(request.findLastIndex(isCompaction));
   for (const index of steps.flatMap((i) => stepAround(request, i))) kept.add(index);
-  // A directive in the tail supersedes no earlier one: that would change the cached start of the request.
+  // Keep the directives (changes of settings or tools) that are in force where the tail begins,
+  // even if the tail supersedes them. Dropping one would change the start of the request, and so
+  // invalidate the provider's prompt cache.
   for (const index of directivesInForce(request.slice(0, tailStart).entries())) kept.add(index);
 
   const promptEnd = promptOf(request).length;
-  // An agent describes its machine in an opening system message. An unknown block may be a directive.
+  // Unless the template alternates, two more kinds of system message stay: those before the first
+  // answer, in which agents describe their environment, and those with a block other than text,
+  // which may be an unknown directive.
   const setsUp = (i: number, message: ItemMessage) =>
     isSystem(message) && !alternates && (i < openingEnd || !message.parts.every(isText));
   return request.flatMap((message, i) =>
@@ -79,7 +93,7 @@ interface Layout extends Record<'openingEnd' | 'tailStart' | 'budget', number> {
   readonly shown: readonly string[];
 }
 
-/** The indexes of the first messages and of the tasks for which there is room. */
+/** The indexes of the user's first messages and later tasks that fit their shares of the budget. */
 function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, budget }: Layout) {
   const first = asked.filter(({ index }) => index < openingEnd);
   const isSmall = tokensOf(first) <= OPENING_SHARE * budget;
@@ -95,14 +109,18 @@ function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, bud
   const unshown = past.filter(({ key }) => !shownKeys.has(key));
   const tooLong = new Set(unshown.filter(({ tokens }) => tokens > loneTaskMax(room)));
   const start = older.findLastIndex((task) => tooLong.has(task)) + 1;
-  // The oldest tasks are dropped in step with the window's, not one in each call.
+  // Drop as many old tasks as the window has dropped. Dropping just enough to fit would change the
+  // start of the request in every call.
   const lost = older.length - shown.filter((key) => olderKeys.has(key)).length;
   const isFull = tokensOf(past) > room;
   if (isFull) tasks.splice(0, Math.max(start, Math.min(lost, tasks.length - 1)));
   return [...rules, ...tasks].map(({ index }) => index);
 }
 
-/** The indexes of the tasks before one that is neither kept nor in the tail. */
+/**
+ * The indexes of the tasks that must be dropped because a later task was dropped. The later task
+ * may have withdrawn them (see TaskQueue).
+ */
 function outdatedTasks(
   kept: ReadonlySet<number>,
   { asked, openingEnd, tailStart }: Layout,
@@ -114,7 +132,10 @@ function outdatedTasks(
   return lost.flatMap((index) => queue.remove(index));
 }
 
-/** Questions, and remarks: words of the user beside results, as after an interruption. */
+/**
+ * Lists the messages in which the user says something: questions, and remarks. A remark is text
+ * beside tool results in one message, as when the user interrupts an agent.
+ */
 export function userMessages(messages: Messages) {
   return messages.flatMap((message, index) => {
     const items = speakerNamed(message.role) === 'user' ? itemsOf([message]) : [];
@@ -130,12 +151,12 @@ export function estimate(value: unknown): number {
   return Buffer.byteLength(JSON.stringify(value)) / CHARS_PER_TOKEN;
 }
 
-/** Without files, whose bytes say little about their tokens. */
+/** Estimates the tokens of the text parts only. The bytes of a file say little about its tokens. */
 export function estimateTexts(messages: Messages): number {
   return estimate(messages.flatMap(({ parts }) => parts.filter(isText)));
 }
 
-/** The first message of each answer. Reasoning before an answer is part of it. */
+/** The index of the first message of each answer. Reasoning before an answer is part of it. */
 function answerStarts(messages: Messages): number[] {
   const starts: number[] = [];
   let start: number | null = null;
@@ -147,7 +168,7 @@ function answerStarts(messages: Messages): number[] {
   return starts;
 }
 
-/** The answer at or before this index, with the results of its calls. None for -1. */
+/** The indexes of the step at or before `index`: an answer and its tool results. Empty for -1. */
 function stepAround(request: Messages, index: number): number[] {
   const start = request.findLastIndex((message, i) => i <= index && isAnswer(message));
   if (start === -1) return [];
@@ -171,7 +192,7 @@ function isText({ text }: JsonObject): boolean {
   return typeof text === 'string';
 }
 
-/** The provider's own summary of the messages before it. */
+/** Whether the message has a compaction block: the provider's summary of all earlier messages. */
 export function isCompaction({ parts }: ItemMessage): boolean {
   return parts.some(({ type }) => type === 'compaction');
 }

@@ -1,18 +1,19 @@
 /**
- * Whether a program's history still has all that a summary of its log could say. Its texts must
- * contain the log's, in their order. It may add to them, and it may drop three things:
+ * Checks that the history in a request still has everything that a summary of the log could
+ * mention. Otherwise the summary could bring back text that the program has deleted. The request
+ * must contain the log's texts, in order. It may add text, and it may drop three things:
  *
- *   thinking                                 no summary has it
- *   the last words of a stopped answer       they never reached its page, and may be all there is
- *   the passages around a question (RAG)     of the newest two only: a later cut may be a deletion
+ *   thinking                             summaries never include it
+ *   the last words of a stopped answer   the program never received them, and they may be all of it
+ *   the passages around a question (RAG) only in the newest two: a later change may be a deletion
  *
  *   log       P1+Q1  <think>…A1   P2+Q2  A2 (stopped)
  *   request      Q1          A1      Q2  its beginning    P3+Q3     has it all
  *   request                          Q2  A2               P3+Q3     has dropped an exchange
  *
- * A receipt's `settled` is a digest of the turns that its request was found to have kept. If this
- * request begins with them, only the later turns are compared, and otherwise the whole log. So a
- * difference that has passed, or that dropped nothing, does not end the summaries.
+ * A receipt's `settled` is a digest of the turns that passed this check in its request. If a later
+ * request begins with those turns, only the turns after them are compared. Otherwise the whole log
+ * is. So a temporary difference, or one that dropped nothing, does not disable summaries for good.
  */
 import { hash } from 'node:crypto';
 import { nullIfUnreadable } from '../../base/errors.ts';
@@ -24,20 +25,35 @@ import { itemKeysOf, itemsOf } from '../plan/history.ts';
 import { promptOf } from '../plan/log-changes.ts';
 import { hasResults, isAnswer, isQuestion } from './cut-request.ts';
 
-/** Messages that the log may have beyond twice the request's, such as passages and reasoning. */
+/**
+ * A read of the log takes twice as many messages as it compares from the request, plus this margin,
+ * because the log may also have passages and reasoning.
+ */
 const SLACK = 16;
-/** The newest messages of the log that are compared. A history that has changed reads them at each call. */
+/**
+ * The most messages that are read from the log's end for the comparison. It is bounded because a
+ * history that has changed repeats this read in every call.
+ */
 const COMPARED_MAX = 512;
-/** What a fast model writes while a stop is on its way: some 80 words. Spaces do not count. */
+/**
+ * The characters that a request may lack of stopped answers, without white space. A fast model
+ * writes about this much (80 words) between the user's stop and its arrival at the gateway.
+ */
 const IN_FLIGHT_CHARS = 400;
-/** The newest questions that may lose their passages. Two, since one request may have differed. */
+/**
+ * The number of newest questions that a request may send without their retrieved passages. It is
+ * two, so that the check survives one differing request in between.
+ */
 const RECENT_QUESTIONS = 2;
 const DIGEST_CHARS = 8;
 const ROLE = /^\w+: /;
 
 type Messages = readonly ItemMessage[];
 
-/** `question`: all messages between two steps. */
+/**
+ * A question and its steps (answers and tool results). `question` has all messages between the
+ * previous step and the first of these.
+ */
 type Exchange = Record<'question' | 'steps', ItemMessage[]>;
 
 export async function keepsExchanges(planned: PlannedTurn): Promise<boolean> {
@@ -62,7 +78,7 @@ export async function keepsExchanges(planned: PlannedTurn): Promise<boolean> {
   return keepsUnsettled(sent, stored) || (isWhole && keepsAll(sent, stored, keeps));
 }
 
-/** The `settled` of a request that keeps its exchanges: a digest of those before its question. */
+/** Computes a receipt's `settled`: a digest of the request's exchanges before its last question. */
 export function settledDigestOf(request: Messages): string {
   return digestOf(exchangesOf(request).slice(0, -1));
 }
@@ -71,7 +87,10 @@ export function lastQuestionOf(request: Messages): Messages {
   return exchangesOf(request).at(-1)?.question ?? [];
 }
 
-/** Whether the request begins with the turns that were settled last, and keeps those since. */
+/**
+ * Whether the request begins with the turns of the newest `settled` digest in the log, and also
+ * keeps every stored exchange after them.
+ */
 function keepsUnsettled(sent: readonly Exchange[], stored: readonly Exchange[]): boolean {
   const at = stored.findLastIndex((exchange) => settledIn(exchange) !== undefined);
   const since = at === -1 ? [] : stored.slice(at);
@@ -88,7 +107,7 @@ function settledIn({ steps }: Exchange): string | undefined {
   return steps.map((step) => receiptOf(step)?.settled).findLast(Boolean);
 }
 
-/** Whether each of `stored` is kept by one of `sent`, in their order. */
+/** Whether every stored exchange is kept by some sent exchange, in the same order. */
 function keepsAll(
   sent: readonly Exchange[],
   stored: readonly Exchange[],
@@ -98,7 +117,8 @@ function keepsAll(
   for (const exchange of stored) {
     const at = sent.findIndex((shown, i) => i >= from && isKept(shown, exchange));
     if (at === -1) return false;
-    // If its answer may be absent, the same exchange of the request may have the next question too.
+    // If the request may lack this whole answer, as after an early stop, this question and the next
+    // are adjacent there and form one exchange. So match the next against `at` again.
     from = keepsSteps([], exchange.steps) ? at : at + 1;
   }
   return true;
@@ -132,7 +152,7 @@ function keepsSteps(sent: Messages, stored: Messages): boolean {
   return missingChars <= IN_FLIGHT_CHARS;
 }
 
-/** The length of the longest beginning that `text` has in common with one of `others`. */
+/** The length of the longest common prefix of `text` and any of `others`. */
 function longestBeginning(text: string, others: readonly string[]): number {
   return others.reduce((longest, other) => {
     let length = 0;
@@ -141,7 +161,10 @@ function longestBeginning(text: string, others: readonly string[]): number {
   }, 0);
 }
 
-/** Each text, call and result, as a summary reads it. Programs change white space freely. */
+/**
+ * The texts, tool calls and results of the messages, for comparison. Thinking is removed because
+ * summaries ignore it, and white space because programs change it freely.
+ */
 function textsOf(messages: Messages): string[] {
   const texts = itemsOf(messages).map(({ key, isAnswer: isOfModel, callId }) => {
     if (callId !== undefined) return key;
@@ -151,7 +174,10 @@ function textsOf(messages: Messages): string[] {
   return texts.map((text) => text.replaceAll(/\s+/g, '')).filter((text) => text !== '');
 }
 
-/** Splits a history after its system prompt. An exchange is a question with its answers and tool results. */
+/**
+ * Splits a history, without its system prompt, into exchanges: each is a question with its answers
+ * and tool results.
+ */
 function exchangesOf(history: Messages): Exchange[] {
   const exchanges: Exchange[] = [];
   let between: ItemMessage[] = [];

@@ -1,12 +1,13 @@
 /**
- * Vetoes a cut that would leave an agent its outputs without its task. Such an agent sends them in
- * the user's role, so they displace the task like any later order:
+ * Vetoes a cut that would keep an agent's tool outputs but drop its task. Some agents send outputs
+ * as user messages, so a cut treats them as newer tasks, which displace the real task:
  *
  *   request   system   task   A1   output   A2   output   A3   output
  *   cut       system                             output   A3   output
  *
- * Outputs are guessed. The guess never chooses messages, so a false alarm costs at most a refusal.
- * It never overrules a budget that was set: that cut is made, and the program gets a warning.
+ * A heuristic guesses which messages are outputs. It only vetoes a cut and never chooses messages,
+ * so a false alarm at worst lets the model refuse a request as too long. It does not override a
+ * budget that was set explicitly: that cut is made, and the program gets a warning.
  */
 import { withoutGuessedOutputs } from '../../contexts/index.ts';
 import type { ModelRequest } from '../../ingest/index.ts';
@@ -14,9 +15,12 @@ import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { hasResults, isCompaction, userMessages } from './cut-request.ts';
 
-/** Minimum size of a message without text, because a linked screenshot has few bytes. */
+/**
+ * The minimum tokens assumed for a message without text. A linked screenshot has few bytes, but
+ * costs many tokens.
+ */
 const FILE_TOKENS = 1000;
-/** Three characters, and the rest of their word. */
+/** Matches the label that a text begins with: three characters, and the rest of their word. */
 const OPENING = /^.{0,2}(?:\p{L}+|.)/su;
 
 type Messages = readonly ItemMessage[];
@@ -25,13 +29,19 @@ export const LOST_TASK_WARNING =
   "The cut to your budget dropped a message that may be an agent's task. " +
   'Put the task into the system prompt, raise the budget, or turn on summaries.';
 
-/** Whether a cut that loses the task is made. If so, notes the loss for the warning. */
+/**
+ * Whether to make a cut although it drops the task, which is so only under an explicit budget. Sets
+ * `body.mayLackTask` then, which triggers the warning.
+ */
 export function acceptLoss(body: ModelRequest, isBudgetSet: boolean): boolean {
   body.mayLackTask ||= isBudgetSet;
   return body.mayLackTask;
 }
 
-/** Whether the request has outputs, and `kept` lacks the newest other message of the user. */
+/**
+ * Whether the request has outputs in the user's role, and `kept` lacks the task: the newest user
+ * message that is not an output.
+ */
 export function losesTask(request: Messages, kept: Messages): boolean {
   // The provider's compaction replaces all earlier messages, and every cut keeps it.
   const task = taskAmongOutputs(request.slice(request.findLastIndex(isCompaction) + 1));
@@ -41,7 +51,10 @@ export function losesTask(request: Messages, kept: Messages): boolean {
   return !kept.some(hasTask);
 }
 
-/** The newest task's first text. Undefined without outputs, or if all messages resemble them. */
+/**
+ * The first text of the newest task. Undefined if the request has no outputs in the user's role, or
+ * if all user messages look like outputs.
+ */
 function taskAmongOutputs(request: Messages): string | undefined {
   const asked = userMessages(request).map(({ index, isRemark, tokens }) => {
     const parts = request[index]?.parts ?? [];
@@ -59,17 +72,21 @@ function taskAmongOutputs(request: Messages): string | undefined {
   const others = new Set(tasks);
   const output = asked.findLast((message) => !others.has(message));
   if (output === undefined) return undefined;
-  // The guess passes over short outputs, and over a template's first and short questions.
+  // The heuristic never flags the first message or a short one, so `tasks` may still hold a short
+  // output, or a question from the same template as the flagged messages. Skip every message that
+  // begins with the same label as the flagged ones.
   const opening = openingOf(output.text);
   return tasks.findLast(({ text }) => text !== undefined && openingOf(text) !== opening)?.text;
 }
 
-/** Messages may be numbered. */
+/** The label that a text begins with. Numbers are normalised, so "1. ..." and "2. ..." match. */
 function openingOf(text = ''): string | undefined {
   return OPENING.exec(text.replaceAll(/\d+/g, '0'))?.[0];
 }
 
-/** A window leaves out empty texts. */
+/**
+ * The trimmed texts of the parts. Empty texts are skipped, because a window leaves them out too.
+ */
 function textsOf(parts: ItemMessage['parts']): string[] {
   return parts.flatMap(({ text }) => (typeof text === 'string' && text.trim()) || []);
 }

@@ -13,7 +13,7 @@ import { acceptLoss, losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt, type Source } from './prompt.ts';
 
-/** Each further window in the search for a cut has at most this share of the one before. */
+/** In the search for a cut, each window's budget is at most this share of the previous window. */
 const STEP_SHARE = 0.9;
 
 interface Cut extends OwnCut {
@@ -22,7 +22,7 @@ interface Cut extends OwnCut {
   /** The cut has exactly the messages of the context's own window. */
   readonly isWindow: boolean;
   readonly source: Source;
-  /** The context has a summary, for which the cut has no room. */
+  /** The context has a summary, but it does not fit into the cut's budget. */
   readonly isCrowded?: true;
 }
 
@@ -83,7 +83,11 @@ export class OwnPrompt extends Prompt {
     return this.#own.isExact ? !this.turn.isWindowWhole : this.tokens > this.turn.budget;
   }
 
-  /** A window drops its summary before earlier questions. A cut prefers the summary. */
+  /**
+   * Finds a cut for the goal. A window that is short of space drops its summary before earlier
+   * questions, but a cut should prefer the summary. So if the first cut lacks it, search again with
+   * the summary included.
+   */
   async #choose(goal: Goal): Promise<Cut> {
     const { conversation, keepsExchanges, count } = this.#own;
     const cut = await this.#search(goal);
@@ -97,7 +101,7 @@ export class OwnPrompt extends Prompt {
     return fits ? summarised : { ...cut, isCrowded: true };
   }
 
-  /** Whether only `other` has the newest step, or an agent's task. */
+  /** Whether `cut` drops the newest step or an agent's task, while `other` keeps it. */
   #losesMore(cut: Cut, other: Cut): boolean {
     if (!cut.own.some(isAnswer) && other.own.some(isAnswer)) return true;
     const request = this.call.protocol.messagesOf(this.call.body);
@@ -140,7 +144,10 @@ export class OwnPrompt extends Prompt {
     return { ...cut, window, source, isWindow: cut.equalsWindow && windowBudget === null };
   }
 
-  /** Puts the cut into the request. False if it drops nothing, or would drop an agent's task. */
+  /**
+   * Puts the cut into the request. Returns false, and changes nothing, if the cut drops no message
+   * or is vetoed for dropping an agent's task (lost-task.ts).
+   */
   #use(cut: Cut, { isBudgetSet = false } = {}): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
@@ -170,6 +177,7 @@ function tokensByWindow({ messages, window, isWindow, addedTokens }: Cut): numbe
   const systemBytes = system == null ? 0 : JSON.stringify(system).length;
   const windowBytes = listBytes(window.messages) + systemBytes + (instructions?.length ?? 0);
   const scaled = (usedTokens * (listBytes(messages) + systemBytes)) / windowBytes;
-  // A window of short messages is mostly JSON, so scaling it undercounts longer texts.
+  // The bytes of a window of short messages are mostly JSON syntax, so scaling by bytes
+  // underestimates a cut that has longer texts.
   return addedTokens > 0 ? Math.max(scaled, usedTokens + addedTokens) : scaled;
 }

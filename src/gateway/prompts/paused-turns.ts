@@ -1,13 +1,13 @@
 /**
- * Paused turns. A provider takes the token that continues a turn only with the messages that it got
- * before. So an answer with a token records how its prompt was made, and the request with that token
- * gets the same prompt again, from the window of that time:
+ * Paused turns. A provider can pause a turn and return a resume token, which it accepts only with
+ * the same messages as before. So a paused answer records how its prompt was built (the recipe),
+ * and the resuming request gets the same prompt again, rebuilt from the window of that time:
  *
  *   paused    Q1 A1 Q2 A2 Q3        is cut to   Q2 A2 Q3
  *   resumed   Q1 A1 Q2 A2 Q3 A3…    is cut to   Q2 A2 Q3 A3…   even above the budget
  *
- * The record is in the answer's receipt. The node also caches it, because an answer without content
- * is not stored. It has no text.
+ * The recipe is stored in the answer's receipt. The node also caches it, because an answer without
+ * content is not stored. A recipe contains no message text.
  */
 import { hash } from 'node:crypto';
 import type { RequestParts } from '../../ingest/index.ts';
@@ -28,7 +28,10 @@ export interface PausedTurn {
   readonly conversation: StoredConversation;
 }
 
-/** The key of a pause in the node's cache. A token finds only conversations that the call could find. */
+/**
+ * The key of a paused turn in the node's cache. It includes the call's scope, so that a token
+ * cannot lead to a conversation that the call could not otherwise reach.
+ */
 export function pauseKey({ destination }: ModelCall, token: string): string {
   const scope = destination.kind === 'sought' ? destination.app.scope : destination.context;
   return hash('sha256', JSON.stringify([destination.kind, scope, token]));
@@ -57,7 +60,11 @@ export function pausedTurnOf(
   return recipe && { recipe, conversation };
 }
 
-/** Such a turn goes on when its answer comes back alone. Its thinking is bound to the paused prompt. */
+/**
+ * Recognises the resumption of a turn that was paused without a token (`pause_turn`): the program
+ * sends the paused answer back, with no new question. The prompt must stay the same here too,
+ * because the answer's thinking is valid only after that prompt.
+ */
 function pausedWithoutToken(
   { protocol, body }: ModelCall,
   { conversation, log, plan }: PlannedTurn,
@@ -71,7 +78,7 @@ function pausedWithoutToken(
   return [...removed, ...plan.messages].every(isAnswer) ? { recipe, conversation } : undefined;
 }
 
-/** The paused prompt without the beginning of its answer. Throws ApiError. */
+/** Rebuilds the prompt of the paused request, without any partial answer. Throws ApiError. */
 export async function pausedPrompt(
   { protocol, body: resuming }: ModelCall,
   { recipe, conversation }: PausedTurn,

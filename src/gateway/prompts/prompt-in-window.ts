@@ -1,6 +1,7 @@
 /**
- * Puts a request's system prompt into a window, in place of the stored one. A log is too long to be
- * moved behind a longer prompt (plan/log-changes.ts), so each call must bring that prompt itself.
+ * Puts a request's system prompt into a window, in place of the stored prompt. Storing a prompt of
+ * more messages means rewriting the log behind it. If the log is too long for that
+ * (plan/log-changes.ts), the prompt stays unstored, and each call substitutes it here.
  */
 import { stringFrom, type JsonObject } from '../../base/json.ts';
 import type { MessageList, RequestParts } from '../../ingest/index.ts';
@@ -20,7 +21,7 @@ export function withRequestsPrompt(
 ): Window {
   const request = protocol.messagesOf(body);
   const prompt = promptOf(request);
-  // Anthropic's `system` counts as a message, but is a member of its own.
+  // Anthropic's `system` is the first message of `request`, but is not in `body.messages`.
   const memberCount = request.length - body.messages.length;
   const ownBlocks = prompt.slice(0, memberCount).flatMap(({ parts }) => parts);
   const ownMessages = body.messages.slice(0, prompt.length - memberCount);
@@ -42,7 +43,10 @@ export function withRequestsPrompt(
   };
 }
 
-/** Counts the window's first messages that show the stored prompt. A note may follow them. */
+/**
+ * Counts the window's leading messages that hold the stored system prompt. Their texts are
+ * compared, because another system message, such as a note, may follow them.
+ */
 function countReplaced(list: MessageList, protocol: Protocol, texts: readonly string[]): number {
   if (list.length === 0 || texts.length === 0) return 0;
   const isStored = (message: ItemMessage) => isSystem(message) && isReplaced(message.parts, texts);
@@ -55,7 +59,10 @@ function isReplaced(parts: readonly JsonObject[], texts: readonly string[]): boo
   return whole !== '' && withoutTexts(whole, texts) === '';
 }
 
-/** A window may join the texts of several system messages. */
+/**
+ * Strips `texts`, in order, from the start of `joined`. A window may have joined the texts of
+ * several system messages into one.
+ */
 function withoutTexts(joined: string, texts: readonly string[]): string {
   let rest = joined.trim();
   for (const text of texts) if (rest.startsWith(text)) rest = rest.slice(text.length).trim();

@@ -12,21 +12,26 @@ export type Source = Pick<Recipe, 'window' | 'cut'>;
 
 /** All methods throw ApiError. */
 export abstract class Prompt {
-  /** The estimated size of the last attempt, good only for comparing attempts. */
+  /** The estimated tokens of the last attempt, accurate enough only to compare attempts. */
   tokens: number;
-  /** The model has refused or truncated an attempt because of its own size. */
+  /** An attempt was refused or truncated because it exceeded the model's own limit of tokens. */
   isTooLong = false;
   /** The window's version. Null unless the chosen messages are the context's window. */
   version: number | null;
-  /** The turn whose prompt the model gets again. */
+  /** The paused turn that this call resumes, and whose prompt the model gets again. */
   resumed: PausedTurn | undefined;
   protected readonly call: ModelCall;
   protected readonly turn: OpenTurn;
   /** The number of newest answers whose thinking is still valid. See Receipt. */
   protected freshCount: number | undefined;
-  /** The messages of the last attempt. Recorded while `version` is null. */
+  /**
+   * Receipt members that describe the messages of the last attempt. They are stored only if
+   * `version` is null, since a version already identifies the messages.
+   */
   protected record: PromptFacts = {};
-  /** The origin of those messages. Empty for the whole request. */
+  /**
+   * The window and cut rules that produced the last attempt. Empty if the whole request was sent.
+   */
   protected source: Source = {};
 
   constructor(call: ModelCall, turn: OpenTurn) {
@@ -40,7 +45,10 @@ export abstract class Prompt {
   /** Chooses the messages of the first attempt. */
   abstract prepare(): Promise<void>;
 
-  /** Chooses the messages that the model got before its pause, and then the request's answer so far. */
+  /**
+   * Rebuilds the prompt that the model got before the pause, and appends the partial answer from
+   * the request.
+   */
   async resume(paused: PausedTurn): Promise<void> {
     const { protocol, body } = this.call;
     const before = await pausedPrompt(this.call, paused, this.turn.unstoredPrompt);
@@ -58,7 +66,8 @@ export abstract class Prompt {
       differs: { sent, kept: got.length },
       held: checksumsOf(got, this.turn.recording),
     };
-    // The program joins the pieces of a turn, so they count as one answer.
+    // The program merges the paused and the resumed output into one answer, so the count from
+    // before the pause applies. `facts` adds one for that answer.
     this.freshCount = paused.recipe.freshCount;
   }
 
@@ -67,14 +76,15 @@ export abstract class Prompt {
     return { ...this.source, count: this.turn.requestCount, freshCount: this.freshCount };
   }
 
-  /** Leaves at most this share of the messages. False if they cannot be fewer. */
+  /** Shortens the prompt to at most `share` of its tokens. False if it cannot be shortened. */
   abstract shorten(share: number): Promise<boolean>;
 
   /** Drops all thinking after the model has refused it. False if that cannot help. */
   dropThinking(): boolean {
     const { protocol, body } = this.call;
     if (protocol.withFreshThinking === undefined || this.freshCount === 0) return false;
-    // If the program's own history was sent unchanged, the program gets the refusal.
+    // If the program's own history was sent unchanged, the gateway did not invalidate the thinking.
+    // The program then gets the refusal, as it would without the gateway.
     if (this.turn.own !== undefined && this.freshCount === undefined && !body.isPartial)
       return false;
     this.freshCount = 0;

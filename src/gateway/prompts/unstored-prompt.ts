@@ -11,7 +11,10 @@ interface Stored {
   readonly info: ContextInfo;
 }
 
-/** Puts the window before the request's messages: that of its previous response, or else the present one. Throws ApiError. */
+/**
+ * Puts the conversation's window before the request's messages. If the request names a previous
+ * response, that is the window as of that response, and otherwise the current one. Throws ApiError.
+ */
 export async function prependWindow(
   turn: ModelCall,
   { conversation, info }: Stored,

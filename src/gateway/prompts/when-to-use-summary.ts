@@ -1,6 +1,7 @@
 /**
- * Decides whether a program's own history can take the summary of its log. It can while it keeps
- * every exchange (kept-exchanges.ts). If it cannot, no summary is written either.
+ * Decides whether the log's summary may be inserted into a history that the program keeps. That is
+ * allowed while the history keeps every exchange (kept-exchanges.ts). Otherwise no summary is
+ * written either, since it would never be sent.
  */
 import { dialectOf } from '../../messages/dialects.ts';
 import { UNSUMMARISED, type Unsummarised } from '../../messages/unsummarised.ts';
@@ -14,14 +15,18 @@ import { estimate, estimateTexts, isAnswer, isCompaction } from './cut-request.t
 import { keepsExchanges, lastQuestionOf, settledDigestOf } from './kept-exchanges.ts';
 
 /**
- * Passages fill the window long before the request. Summaries begin when the history takes this
- * share of the room that the newest question leaves.
+ * Summaries begin when the request's history takes this share of the budget that the newest
+ * question leaves. The window's size is no guide: the log keeps the retrieved passages that the
+ * program drops, so the window fills up long before the request does.
  */
 const DUE_SHARE = 0.75;
 
 type SummaryUse = Pick<Receipt, 'settled' | 'unsummarised'>;
 
-/** Members of the turn's receipt. None if the model gets the window, or the policy has no summaries. */
+/**
+ * Returns the receipt members that say whether the request can use a summary, and if not, why.
+ * Empty if the store keeps the history, or if the policy has no summaries.
+ */
 export async function summaryUseOf(
   call: Turn,
   planned: PlannedTurn,
@@ -38,7 +43,10 @@ export function hasSummaryPolicy({ info }: PlannedTurn, settings: CallSettings):
   return policy?.strategy === 'summary';
 }
 
-/** The plan's messages, with the reason on the last one. */
+/**
+ * Returns the plan's messages. If no summary can be used, the reason is added to the metadata of
+ * the last message, where it stops the job that writes summaries.
+ */
 export function withReason({ messages }: WritePlan, { unsummarised }: SummaryUse) {
   const last = messages.at(-1);
   if (last === undefined || unsummarised === undefined) return messages;
@@ -56,7 +64,9 @@ function obstacleOf(
   if (cuts === 'never') return 'uncut';
   if (dialectOf(model, info?.dialect).alternates === true) return 'alternates';
   if (messages.some(isCompaction)) return 'compacted';
-  // A history that is never recognised would pay for all its summaries at each call.
+  // A new conversation that already has answers may come from a program whose history is never
+  // recognised. Each of its calls would start a conversation and pay for its summaries, so wait
+  // until a second call continues this one.
   const isNew = destination.kind === 'sought' && info === null && previous === undefined;
   if (isNew && messages.some(isAnswer)) return 'new';
   const question = lastQuestionOf(messages);

@@ -1,4 +1,7 @@
-/** The prompt when the store keeps the history: the context's window, or the request if it is equal. */
+/**
+ * The prompt when the store keeps the history: the context's window. If the request already equals
+ * the window, it is sent unchanged.
+ */
 import { nullIfRefused, nullIfUnreadable } from '../../base/errors.ts';
 import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
@@ -41,7 +44,7 @@ export class WindowPrompt extends Prompt {
     return { ...super.facts(), ...(this.#isCrowded && { unsummarised: 'crowded' as const }) };
   }
 
-  /** Whether the context has a summary, for which the chosen window has no room. */
+  /** Whether the context has a summary that did not fit into the chosen window. */
   async #omitsSummary(): Promise<boolean> {
     const { conversation, hasSummaryPolicy } = this.turn;
     if (!hasSummaryPolicy || this.#fields === null) return false;
@@ -60,7 +63,10 @@ export class WindowPrompt extends Prompt {
     return withRequestsPrompt(await conversation.window(format, room), this.call, unstoredPrompt);
   }
 
-  /** Only a request with its history can stand in for the window. */
+  /**
+   * Whether the window drops an agent's task (lost-task.ts). Always false unless the request has
+   * the whole history, because only then can the request be sent in place of the window.
+   */
   #losesTask({ fields, messages }: Window): boolean {
     if (!this.turn.hasHistory || fields.cut !== true || fields.summarised === true) return false;
     const { protocol, body } = this.call;
@@ -77,7 +83,10 @@ export class WindowPrompt extends Prompt {
     this.tokens = messageBytes / CHARS_PER_TOKEN;
   }
 
-  /** Sends a window in place of `sent` messages. Null: it is the context's own window. */
+  /**
+   * Puts `window` into the request. `sent` is the number of messages that it replaces, for the
+   * receipt, or null if `window` is the context's own, unmodified window.
+   */
   #use(window: Window, sent: number | null): void {
     const { protocol, body } = this.call;
     const { fields, messages } = protocol.withWindow(body, window);
