@@ -1,6 +1,7 @@
 /**
- * A program's breakpoints for Claude's prompt cache, which also reach it through OpenRouter or LiteLLM.
- * The log keeps those of all earlier requests, and the API takes only some of them together.
+ * Keeps the breakpoints for Claude's prompt cache (`cache_control`) valid. They also occur in
+ * OpenAI's APIs, through OpenRouter or LiteLLM. The log keeps the breakpoints of all earlier
+ * requests, but the API limits their number and order, so a window may have to lose some.
  */
 import { cloneExact } from '../../base/exact-json.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
@@ -17,7 +18,10 @@ interface Request {
   readonly isPrompt: (message: JsonObject) => boolean;
 }
 
-/** The oldest breakpoints go, and the system prompt's last. */
+/**
+ * Removes breakpoints until the API accepts the rest. If there are too many, the oldest are removed
+ * first, but those of the system prompt only after all others.
+ */
 export function withValidBreakpoints(
   list: MessageList,
   { others, isPrompt }: Request,
@@ -28,7 +32,8 @@ export function withValidBreakpoints(
     return breakpointHolders(message).map((holder) => ({ holder, message, index }));
   });
   const fixed = breakpointHolders(others);
-  // A breakpoint for an hour must not follow one for five minutes. The request's own breakpoint is its last.
+  // The API rejects a breakpoint with a TTL of one hour after one with five minutes. A top-level
+  // `cache_control` on the request counts as the last breakpoint.
   const followsShort = fixed.some((holder) => holder !== others && !isLong(holder));
   const lastLong = isLong(others)
     ? breakpoints.length
@@ -47,7 +52,10 @@ export function withValidBreakpoints(
   return result;
 }
 
-/** The objects with a breakpoint, in their order: a message and its parts, or a request and its tools. */
+/**
+ * Lists the objects that have a breakpoint, in order, within a message and its blocks, or within a
+ * request and its tools.
+ */
 export function breakpointHolders(object: JsonObject): Holder[] {
   const elements = Object.values(object).filter(Array.isArray).flat().filter(isObject);
   return [...elements.flatMap(withInner), object].filter((holder) =>
@@ -62,7 +70,7 @@ export function withoutBreakpoints(block: JsonObject): JsonObject {
   return copy;
 }
 
-/** A block behind those within it, as in a tool's result or the source of a document. */
+/** Lists the blocks nested in `block`, as in a tool result or a document's source, then `block`. */
 function withInner(block: Holder): Holder[] {
   const inner = [block['content'], block['source']].flat().filter(isObject);
   return [...inner.flatMap(withInner), block];

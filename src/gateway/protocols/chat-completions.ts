@@ -38,7 +38,7 @@ export const chatCompletions: Protocol = {
   withWindow(request, window) {
     return { fields: {}, messages: windowMessages(window, request, messageOf) };
   },
-  // Some programs send Anthropic's blocks in this API.
+  // Some programs send Anthropic's tool blocks in this API, so a cut can orphan their results.
   validCut: ({ kept }) => withKnownCalls(kept),
   namesContext: false,
   ownOf: () => ({}),
@@ -83,21 +83,25 @@ function asksForUsage({ stream_options: options }: JsonObject): boolean {
 }
 
 function sentMessageOf(message: JsonObject): SentMessage {
-  // Nearly all messages of a history are like this, and a request has all of them again.
+  // Fast path: nearly all messages are plain text, and each request repeats the whole history.
   if (isPlainMessage(message)) {
     return { role: String(message['role']), parts: [{ type: 'text', text: message['content'] }] };
   }
   return { ...messageOf(message), spelt: { for: FORMAT, message } };
 }
 
-/** Takes any object: the upstream judges it. Fields that make no part are only in the spelling. */
+/**
+ * Converts a message to its stored form. It accepts any object, because validation is left to the
+ * upstream. Fields that map to no part are preserved only in the spelling.
+ */
 function messageOf(message: JsonObject): ItemMessage {
   const { role, content, function_call: legacy } = message;
   const fields: Fields = Object.fromEntries(
     Object.entries(message).filter(([name, value]) => isValidField(name, value)),
   );
   if (!isValidField('content', content)) fields['content'] = [content];
-  // As a call without an id and a tool's message, the legacy pair stays together in a window.
+  // Store a legacy `function_call` as a tool call without an id, and the role `function` as `tool`,
+  // so that a window keeps the call and its result together.
   if (isObject(legacy) && hasValue(legacy) && !hasValue(fields['tool_calls'])) {
     fields['tool_calls'] = [{ type: 'function', function: { arguments: '', ...legacy } }];
   }
@@ -109,7 +113,7 @@ function messageOf(message: JsonObject): ItemMessage {
   };
 }
 
-/** Empty if the choice is no answer. */
+/** Converts a choice to its stored form. Empty if it has no message, or a filter removed it all. */
 function storedChoice({ message: given, finish_reason }: JsonObject) {
   if (!isObject(given)) return [];
   const answer = { ...given, role: 'assistant' };

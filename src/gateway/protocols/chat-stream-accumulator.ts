@@ -1,6 +1,7 @@
 /**
- * Puts the answer of Chat Completions together from its chunks. The accumulator of the package
- * openai would keep only the last piece of other servers' reasoning.
+ * Assembles a Chat Completions response from its stream chunks. The accumulator in the `openai`
+ * package is not used, because it keeps only the last piece of the reasoning fields that other
+ * servers add.
  */
 import { cloneExact } from '../../base/exact-json.ts';
 import { asObject, isObject, numberFrom, type JsonObject } from '../../base/json.ts';
@@ -10,7 +11,7 @@ import type { Accumulator } from './protocol.ts';
 
 type Fields = Record<string, unknown>;
 
-/** Members of a delta that arrive in pieces. A later value replaces any other. */
+/** Members of a delta whose pieces are concatenated. For other members the latest value wins. */
 const GROWING =
   /(?:^|_)(?:content|refusal|reasoning|arguments|input|text|summary|thinking|thoughts?|transcript|data)$/;
 /** Members of a delta that describe the chunk, and are no part of the message. */
@@ -25,7 +26,10 @@ interface OpenChoice {
 
 interface ChatOptions {
   readonly showsUsage: boolean;
-  /** The request's `n`. One choice may end before the next has begun. */
+  /**
+   * The request's `n`. The stream alone cannot tell how many choices to expect, because one choice
+   * may end before the next has begun.
+   */
   readonly choiceCount: number;
 }
 
@@ -33,9 +37,9 @@ export class ChatAccumulator implements Accumulator {
   hasOutput = false;
   readonly #options: ChatOptions;
   readonly #head: Fields = {};
-  /** By their index. */
+  /** The choices so far, by their `index`. */
   readonly #choices = new Map<number, OpenChoice>();
-  /** Some servers tell the usage so far in each chunk. */
+  /** The latest usage is only a running total, which some servers send in each chunk. */
   #hasRunningUsage = false;
 
   constructor(options: ChatOptions) {
@@ -140,14 +144,17 @@ function listOf(value: unknown): unknown[] {
   return typeof value === 'string' && value !== '' ? [{ type: 'text', text: value }] : [];
 }
 
-/** Each piece of audio has its own padding. */
+/** Concatenates base64 audio. Each piece has its own padding, so the joint must be re-encoded. */
 function joinBase64(before: string, piece: string): string {
   if (!before.endsWith('=')) return before + piece;
   const bytes = [before.slice(-4), piece].map((text) => Buffer.from(text, 'base64'));
   return before.slice(0, -4) + Buffer.concat(bytes).toString('base64');
 }
 
-/** Gemini sends no `index`. A piece that begins no call then continues the last one. */
+/**
+ * Merges a piece of a tool call into `calls`. Gemini sends no `index`: a piece then starts a call
+ * if it has a new id, or a name and no id. Otherwise it continues the last call.
+ */
 function addCall(calls: unknown[], piece: unknown): void {
   const last = calls.at(-1);
   if (!isObject(last) || !isObject(piece) || piece['index'] != null)
@@ -164,7 +171,11 @@ function addElement(list: unknown[], element: unknown): void {
   else merge(known, element as JsonObject);
 }
 
-/** The element with the same `index` and no other id. Without an index, words go on after words of their type. */
+/**
+ * Finds the element of `list` that `element` continues: the last with the same `index` and no
+ * conflicting id or type. Without an index, text or thinking continues the last element if that is
+ * of the same type.
+ */
 function continued(list: readonly unknown[], element: JsonObject): Fields | undefined {
   const agrees = (other: JsonObject, name: string) =>
     !element[name] || !other[name] || other[name] === element[name];
@@ -176,6 +187,6 @@ function continued(list: readonly unknown[], element: JsonObject): Fields | unde
   if (element['index'] !== undefined) return list.findLast(isSame);
   const last = list.at(-1);
   const isWords = element['type'] === 'text' || element['type'] === 'thinking';
-  // A signature ends its thinking.
+  // A thinking block with a signature is complete, so further thinking starts a new block.
   return isWords && isSame(last) && !last['signature'] ? last : undefined;
 }

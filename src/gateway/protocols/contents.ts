@@ -1,6 +1,6 @@
 /**
- * The texts and files in the messages of any API. Each can be replaced by a note, so roles, calls and
- * results stay in their places and the request stays valid.
+ * Contents: the texts and files in the messages of any API. An omitted content is replaced by a
+ * note, so that roles, tool calls and results stay in place and the request stays valid.
  */
 import {
   asObject,
@@ -31,16 +31,21 @@ const MEDIA = new Map<unknown, Medium>([
   ['input_file', 'document'],
   ['container_upload', 'document'],
 ]);
-/** Members with a text or a list of blocks. */
+/** Members that hold a text or a list of blocks. */
 const HOLDERS = ['content', 'output', 'reasoning_content'];
-/** Members of a file's block that have its address, its id or its data, or an object with them. */
+/** Members of a file block that hold the file's address, id or data, or an object with those. */
 const SOURCES = /^(?:source|file|input_audio|(?:\w+_)?(?:url|data)|file_id|video_id)$/;
-/** Members that show a file of unknown size in a block of any type, such as an image by its id. */
+/**
+ * Members that indicate a file of unknown token count in a block of any type, such as an image
+ * given by its `file_id`.
+ */
 const UNCOUNTED = /^(?:file_(?:url|id|data)|video_(?:url|id)|audio_url|input_audio)$/;
 
 export interface Content {
   readonly kind: Medium | 'text' | 'reasoning' | 'brokenCall';
-  /** The text, or a file's address, id or data. It is the same wherever the content stands. */
+  /**
+   * The text, or a file's address, id or data. It identifies the content regardless of position.
+   */
   readonly value: string;
   /** Index of its message. */
   readonly index: number;
@@ -59,12 +64,15 @@ export function contentsOf(list: MessageList): Content[] {
   return contents;
 }
 
-/** Whether the messages have a file whose tokens the store cannot tell. */
+/** Whether the messages have a file whose tokens the store cannot estimate. */
 export function hasUncounted(list: MessageList): boolean {
   return list.some(({ value }) => holdsUncounted(value));
 }
 
-/** Messages without such a content keep their spelling. */
+/**
+ * Replaces `contents` in the messages with notes, and removes those that are reasoning items.
+ * Unaffected messages keep their original bytes.
+ */
 export function without(list: MessageList, contents: readonly Content[]): MessageList {
   const byIndex = Map.groupBy(contents, ({ index }) => index);
   let lacksReasoning = false;
@@ -75,23 +83,29 @@ export function without(list: MessageList, contents: readonly Content[]): Messag
     const changed = withNotes(message.copy(), (_, value) => values.has(value));
     lacksReasoning ||= changed === null;
     if (changed === null) return [];
-    // An item with an id needs the reasoning that led to it.
+    // The Responses API rejects an item that has an id without the reasoning item that led to it.
+    // So once that reasoning is removed, the id is removed too.
     return WireMessage.of(lacksReasoning ? { ...changed, id: undefined } : changed);
   });
 }
 
-/** The messages since the last answer. The first words of the next one may end them. */
+/**
+ * The messages after the last answer. Trailing assistant messages are a prefill (the beginning of
+ * the next answer), and are included.
+ */
 export function unanswered(list: MessageList): MessageList {
   const end = list.findLastIndex((message) => !isAnswer(message));
   return list.slice(list.findLastIndex((message, i) => i < end && isAnswer(message)) + 1);
 }
 
-/** The messages without the first words of the next answer. */
+/** Drops the prefill: trailing assistant messages, which begin the next answer. */
 export function withoutPrefill(list: MessageList): MessageList {
   return list.slice(0, list.findLastIndex((message) => !isAnswer(message)) + 1);
 }
 
-/** The last text of the user's newest message, which an agent's steps may follow. */
+/**
+ * The last text of the newest user message without tool results. An agent's steps may follow it.
+ */
 export function newestQuestion(list: MessageList): string | undefined {
   const isResult = (block: unknown) => asObject(block)['type'] === 'tool_result';
   const question = list.findLast(
@@ -100,7 +114,11 @@ export function newestQuestion(list: MessageList): string | undefined {
   return question && contentsOf([question]).findLast(({ kind }) => kind === 'text')?.value;
 }
 
-/** Whether the model has declined the request. After some words, `content_filter` is of the output, unless a proxy says it for Claude. */
+/**
+ * Whether the model has declined the request because of its input. `content_filter` after some
+ * output normally concerns that output, and does not count. For Claude it does, because proxies
+ * translate Claude's `refusal` to `content_filter`.
+ */
 export function isDeclined(
   response: JsonObject,
   { model, hasOutput }: { model: string; hasOutput: boolean },
@@ -110,7 +128,10 @@ export function isDeclined(
   return reason === 'refusal' || (reason === 'content_filter' && (isClaude || !hasOutput));
 }
 
-/** Looks only where blocks stand. A tool's schema, its arguments and a citation can have the same members. */
+/**
+ * Searches only the members that hold blocks, because a tool's schema, its arguments or a citation
+ * can have members with the same names as a file's.
+ */
 function holdsUncounted(held: unknown): boolean {
   if (Array.isArray(held)) return held.some(holdsUncounted);
   if (!isObject(held)) return false;
@@ -126,14 +147,18 @@ function isAnswer({ value: { role, type } }: WireMessage): boolean {
     : role === 'assistant';
 }
 
-/** Null removes the message. */
+/**
+ * Replaces the contents that `drops` selects with notes. Returns null for a dropped reasoning item,
+ * which is removed whole.
+ */
 function withNotes(message: JsonObject, drops: Drops): JsonObject | null {
   const { role, type, encrypted_content: encrypted } = message;
   if (type === 'reasoning')
     return typeof encrypted === 'string' && drops('reasoning', encrypted) ? null : message;
   if (role === undefined || speakerNamed(stringFrom(role)) !== 'system')
     return holderWithNotes(message, drops);
-  // A model without its instructions could do harm.
+  // Of a system message only a summary may be omitted: a model without its instructions could do
+  // harm.
   return holderWithNotes(
     message,
     (kind, value) => value.startsWith(SUMMARY_PREFIX) && drops(kind, value),
@@ -165,7 +190,8 @@ function blockWithNotes(block: unknown, drops: Drops): unknown {
   const medium = MEDIA.get(type);
   if (medium !== undefined) {
     if (!drops(medium, sourceOf(block) ?? plainJson(block['source']))) return block;
-    // Chat Completions has `input_audio` too, with a member of that name.
+    // Types that begin with `input_` belong to the Responses API, except for the `input_audio`
+    // block of Chat Completions, which has a member of that name.
     const isOfResponses = stringFrom(type).startsWith('input_') && !('input_audio' in block);
     const textType = isOfResponses ? 'input_text' : 'text';
     return { type: textType, text: NOTE, [CACHE_CONTROL]: block[CACHE_CONTROL] };
@@ -188,7 +214,10 @@ function sourceOf(block: JsonObject): string | undefined {
   return typeof source === 'string' ? source : undefined;
 }
 
-/** The same for a message's value and its copy, which spell numbers differently. */
+/**
+ * Serialises a value with its numbers normalised. A message's `value` and its `copy()` represent
+ * numbers differently, but must give the same text.
+ */
 function plainJson(value: unknown): string {
   return JSON.stringify(JSON.parse(JSON.stringify(value ?? null)));
 }

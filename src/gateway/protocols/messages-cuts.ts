@@ -13,13 +13,14 @@ const STAND_IN = WireMessage.of({ role: 'user', content: OPENING });
 /** Blocks that a citation counts or refers to. */
 const CITABLE = /"type":\s*"(?:document|search_result|web_search_result)"/;
 
-/** A string stands for one text block. */
+/** Returns `content` as a list of blocks. A string is shorthand for one text block. */
 export function blocksOf(content: unknown): unknown[] {
   return typeof content === 'string' ? [{ type: 'text', text: content }] : [content ?? []].flat();
 }
 
 export function validCut({ kept, dropped }: Choice, request: RequestParts): MessageList {
-  // Citations count the sources of the whole request.
+  // A citation refers to its source by its index in the whole request. Dropping a source shifts
+  // those indexes, so all citations are then removed.
   const hasLostSource = dropped.some(({ json }) => CITABLE.test(json.toString('latin1')));
   const cited = hasLostSource ? withBlocks(kept, withoutCitations) : kept;
   const messages = withPassageBreakpoints(withNotesPlaced(withKnownCalls(cited)), request);
@@ -29,7 +30,10 @@ export function validCut({ kept, dropped }: Choice, request: RequestParts): Mess
   return [STAND_IN, ...messages];
 }
 
-/** A result needs its call, and a call may name the code that has made it only if the request has that. */
+/**
+ * Removes references to calls that a cut has dropped, which the API would reject: a tool result
+ * without its call, and the `caller` of a call that was made by a dropped code execution.
+ */
 export function withKnownCalls(list: MessageList): MessageList {
   const blocks = list.flatMap(({ value }) => blocksOf(value['content'])).filter(isObject);
   const ids = new Set(blocks.map(({ id }) => id)).add(undefined);
@@ -45,7 +49,11 @@ function withPassageBreakpoints(list: MessageList, request: RequestParts): Messa
   return withValidBreakpoints(updated, { others: request.fields, isPrompt: () => false });
 }
 
-/** A system message with content must follow the user or a server tool, and no user may follow it. */
+/**
+ * Moves system messages to where the API accepts them. A system message with content must follow a
+ * user message or a server tool's result, and no user message may follow it. If no such place
+ * exists, a stand-in user message is inserted before it.
+ */
 export function withNotesPlaced(list: MessageList): MessageList {
   if (!list.some(({ json }) => json.includes('"system"'))) return list;
   const placed: WireMessage[] = [];
@@ -57,7 +65,8 @@ export function withNotesPlaced(list: MessageList): MessageList {
   };
   for (const message of list) {
     const { role, content } = message.value;
-    // Changes of the effort keep their order.
+    // A system message without content may stay where it is, unless it would overtake a deferred
+    // message that sets the effort. Changes of the effort must keep their order.
     if (role === 'system' && (hasValue(content) || notes.some(setsEffort))) {
       notes.push(message);
       continue;
@@ -91,7 +100,10 @@ function withoutCitations(block: JsonObject): JsonObject {
     : block;
 }
 
-/** Null removes a block, and a message goes with its last one. Unchanged messages keep their spelling. */
+/**
+ * Maps every block through `change`. Null removes the block, and a message without blocks is
+ * removed too. Unchanged messages keep their original bytes.
+ */
 function withBlocks(list: MessageList, change: (block: JsonObject) => JsonObject | null) {
   const changed = (block: unknown) => (isObject(block) ? change(block) : block);
   return list.flatMap((message) => {
@@ -118,7 +130,10 @@ function newestBreakpoint({ messages }: RequestParts): unknown {
   return breakpointHolders(messages.at(-1)?.value ?? {}).at(-1)?.[CACHE_CONTROL];
 }
 
-/** A signed summary takes the place of the messages before it, and must open the request. */
+/**
+ * Starts the window at its newest signed compaction block. That block is the provider's summary of
+ * all earlier messages, and the API requires it to come first.
+ */
 function fromCompaction(window: Window): Window {
   const isSigned = (block: unknown) => isCompaction(block) && block['signature'] != null;
   const start = window.messages.findLastIndex(
@@ -134,7 +149,10 @@ function fromCompaction(window: Window): Window {
   return { fields: { ...window.fields, changed }, messages };
 }
 
-/** The directives that the summary at `start` does not record, without their texts. */
+/**
+ * The directives (changes of tools or effort) before `start` that the compaction block there does
+ * not record. They must be sent again, but without the texts of their messages.
+ */
 function directivesBefore(list: MessageList, start: number): MessageList {
   const summary = blocksOf(list[start]?.value['content']).find(isCompaction);
   const isUnrecorded = (block: unknown) =>
@@ -147,7 +165,11 @@ function directivesBefore(list: MessageList, start: number): MessageList {
   });
 }
 
-/** A translation drops cache breakpoints. Without that of its last message, no request would fill the cache. */
+/**
+ * Copies the request's newest cache breakpoint to the window's last message. A message that the
+ * window renders from its parts has lost its breakpoints, and without one on the last message no
+ * request would write to the prompt cache.
+ */
 function withLastBreakpoint(window: Window, breakpoint: unknown): Window {
   if (breakpoint === undefined || window.fields.changed?.length === 0) return window;
   const last = window.messages.at(-1)?.copy() ?? {};
@@ -162,7 +184,11 @@ function withLastBreakpoint(window: Window, breakpoint: unknown): Window {
   return { ...window, messages: window.messages.with(-1, updated) };
 }
 
-/** The program's breakpoint follows the recalled passages, which the next turn lacks. */
+/**
+ * Adds cache breakpoints at the ends of the turns before the recalled passages. The program's own
+ * breakpoint comes after those passages. The next turn lacks them, so it could not reuse the prefix
+ * cached there.
+ */
 function withTurnEnds(list: MessageList, breakpoint: unknown): MessageList {
   if (!isObject(breakpoint)) return list;
   const texts = list.map(({ json }) => String(json));

@@ -1,6 +1,6 @@
 /**
- * Puts an answer of the Messages API together from its events, and takes it apart again. The
- * accumulator of Anthropic's package is private, and drops the deltas that it does not know.
+ * Assembles a response of the Messages API from its stream events, and converts a response back to
+ * events. The accumulator in Anthropic's package is private, and drops unknown deltas.
  */
 import { cloneExact, parseExact } from '../../base/exact-json.ts';
 import { asObject, isObject, parseOr, type JsonObject } from '../../base/json.ts';
@@ -16,7 +16,7 @@ interface OpenBlock {
   json: string;
 }
 
-/** Blocks whose start is empty. */
+/** Types of block that start empty, and get their content from deltas. */
 const GROWING: readonly unknown[] = ['text', 'thinking'];
 const WORDS: readonly unknown[] = [...GROWING, 'redacted_thinking'];
 
@@ -24,7 +24,7 @@ export class MessageAccumulator implements Accumulator {
   hasOutput = false;
   #head: JsonObject = {};
   #usage: JsonObject | undefined;
-  /** By their index. Some servers interleave the deltas of several. */
+  /** The blocks so far, by their `index`. Some servers interleave the deltas of several blocks. */
   readonly #blocks = new Map<unknown, OpenBlock>();
 
   get isComplete(): boolean {
@@ -39,7 +39,8 @@ export class MessageAccumulator implements Accumulator {
     else if (type === 'content_block_delta') this.#grow(event['index'], asObject(event['delta']));
     else if (type === 'content_block_stop' && event['incomplete'] === true)
       this.#blocks.delete(event['index']);
-    // The start of a stream counts the input, also of a request that is then refused.
+    // `message_start` reports input tokens even if the request is then refused. Discard that usage,
+    // so that the refusal is not billed.
     else if (type === 'error' && !this.hasOutput) this.#usage = undefined;
     return chunk;
   }
@@ -47,13 +48,17 @@ export class MessageAccumulator implements Accumulator {
   response(isComplete: boolean): JsonObject {
     const blocks = [...this.#blocks.values()].map(closed);
     const content = isComplete ? blocks : blocks.filter(hasWords);
-    // The output is counted only beside the reason to stop.
+    // The final count of output tokens arrives with the stop reason. Without that, the usage is
+    // marked as unfinished.
     const isFinal = isComplete || this.isComplete;
     const usage = isFinal || this.#usage === undefined ? this.#usage : asUnfinished(this.#usage);
     return { ...this.#head, content, usage };
   }
 
-  /** A call by Claude's own code comes whole in the start. */
+  /**
+   * Handles `message_start`. Its content is usually empty, but a tool call made by code that Claude
+   * runs arrives there whole.
+   */
   #start({ content, usage, ...head }: JsonObject): void {
     this.#head = head;
     this.#count(usage);
@@ -65,7 +70,7 @@ export class MessageAccumulator implements Accumulator {
     this.#count(usage);
   }
 
-  /** Each count is the total so far. */
+  /** Merges a usage. Its counts are cumulative, so they replace the earlier counts. */
   #count(usage: unknown): void {
     if (isObject(usage)) this.#usage = { ...this.#usage, ...given(usage) };
   }
@@ -102,7 +107,7 @@ export class MessageAccumulator implements Accumulator {
   }
 }
 
-/** In a later event, null means that nothing has changed. */
+/** Drops null members. In a later event, null means unchanged, and must not overwrite a value. */
 function given(members: JsonObject): JsonObject {
   return Object.fromEntries(Object.entries(members).filter(([, value]) => value !== null));
 }
@@ -121,7 +126,10 @@ function hasWords({ type, text, thinking, signature, data }: JsonObject): boolea
   return WORDS.includes(type) && Boolean(text || thinking || signature || data);
 }
 
-/** `max_tokens` can end a call within its input, which must be an object in the next request. */
+/**
+ * Completes a block by parsing the streamed input of its tool call. `max_tokens` can cut that JSON
+ * short. The next request needs an object there, so invalid JSON is wrapped in one.
+ */
 function closed({ block, json }: OpenBlock): JsonObject {
   if (json === '') return block;
   const input = parseOr(json, null, parseExact);
@@ -154,7 +162,10 @@ function eventsOfBlock(block: JsonObject, index: number): TypedEvent[] {
   ];
 }
 
-/** The start of a block, and its deltas. Programs read words and inputs only from deltas. */
+/**
+ * Splits a block into its empty start and its deltas, because clients read text, thinking and tool
+ * input only from deltas.
+ */
 function piecesOf(block: JsonObject): JsonObject[] {
   const { type, text, thinking, signature, input } = block;
   if (type === 'text')

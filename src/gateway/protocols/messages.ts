@@ -1,4 +1,7 @@
-/** Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block as a part. */
+/**
+ * Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block
+ * as a part.
+ */
 import { asObject, isObject, parseOr, stringFrom, type JsonObject } from '../../base/json.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
@@ -17,13 +20,19 @@ import type { Protocol, Window } from './protocol.ts';
 import { windowMessages } from './window-messages.ts';
 
 const FORMAT = 'anthropic';
-/** Claude Code's first block of `system`. It is for the provider's billing, and no model reads it. */
+/**
+ * The prefix of the first `system` block that Claude Code sends. That block is for the provider's
+ * billing, and no model reads it.
+ */
 const ATTRIBUTION = 'x-anthropic-billing-header:';
-/** Reasons for which an answer without content is none. `max_tokens: 0` only fills the cache. */
+/**
+ * Stop reasons with which a response without content is not stored as an answer. `max_tokens` is
+ * among them because a request with `max_tokens: 0` only fills the prompt cache.
+ */
 const UNANSWERED: readonly unknown[] = ['refusal', 'max_tokens'];
 
 export const messages: Protocol = {
-  // Servers that have both APIs often give OpenAI's errors and headers in this one too.
+  // Servers that offer both APIs often use OpenAI's errors and headers in the Messages API too.
   ...openai,
   path: '/messages',
   format: FORMAT,
@@ -33,7 +42,7 @@ export const messages: Protocol = {
   messagesOf(request) {
     const parts = promptBlocks(request.fields['system']).map(withoutBreakpoints);
     const prompt = parts.length === 0 ? [] : [{ role: 'system', parts }];
-    // A thread resumes its paused turn without a message.
+    // A request that continues a `thread` may resume a paused turn without sending any message.
     const continuesThread = asObject(request.fields['thread'])['type'] === 'continue';
     if (continuesThread && request.messages.length === 0 && !('messages' in request.fields))
       return prompt;
@@ -43,7 +52,8 @@ export const messages: Protocol = {
   userOf({ metadata }) {
     const id = isObject(metadata) ? metadata['user_id'] : null;
     if (typeof id !== 'string') return null;
-    // Claude Code writes JSON, which has the id of its session too.
+    // Claude Code's `user_id` is JSON that includes the session's id. Take only the account or
+    // device, so that the user stays the same across sessions.
     const ids = id.startsWith('{') ? parseOr(id, null) : null;
     const own = isObject(ids) && (ids['account_uuid'] || ids['device_id']);
     return typeof own === 'string' ? own : id;
@@ -55,7 +65,7 @@ export const messages: Protocol = {
     return isCompacted ? 0 : openai.leastTokensOf(list, request);
   },
 
-  // A thread is a history that the provider keeps.
+  // A `thread` asks the provider to keep the history. Here the store keeps it, so remove that.
   changesOf: () => ({ thread: undefined }),
   usageRequestOf: () => ({}),
   withWindow(request, window) {
@@ -106,12 +116,17 @@ export const messages: Protocol = {
 
 function sentMessageOf(message: JsonObject): SentMessage {
   const stored = messageOf(message);
-  // Few models take the role system here, so only a spelling sends it as that.
+  // Few models accept the role `system` within `messages`, so a window sends a message with that
+  // role only if its spelling says so. Hence even a plain system message needs a spelling.
   const isPlain = isPlainMessage(message) && ['user', 'assistant'].includes(stored.role);
   return isPlain ? stored : { ...stored, spelt: { for: FORMAT, message } };
 }
 
-/** Takes any object: the upstream judges it. Cache marks move, so only the spelling has them. */
+/**
+ * Converts a message to its stored form. It accepts any object, because validation is left to the
+ * upstream. Cache breakpoints move from request to request, so they are removed from the parts and
+ * preserved only in the spelling.
+ */
 function messageOf({ role, content }: JsonObject): ItemMessage {
   return {
     role: stringFrom(role),
@@ -129,7 +144,10 @@ function isAttribution(text: unknown): boolean {
   return typeof text === 'string' && text.startsWith(ATTRIBUTION) && !text.trim().includes('\n');
 }
 
-/** The window's system prompt; null if the request has the same, with its own marks. */
+/**
+ * The window's system prompt. Null if there is none, or if the request has the same text: the
+ * request's `system` is then sent, with its own cache breakpoints.
+ */
 function systemOf({ system }: JsonObject, { fields }: Window): readonly JsonObject[] | null {
   const stored = fields.system ?? null;
   const textOf = (blocks: readonly JsonObject[]) =>

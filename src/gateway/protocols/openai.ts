@@ -19,7 +19,7 @@ export const openai = {
     /^(?:x-ratelimit-|retry-after|x-should-retry$|(?:x-|apim-)?request-id$|anthropic-ratelimit-|x-litellm-(?:call-id|response-cost)$|x-codex-turn-state$|openai-(?:version|model|processing-ms)$|content-(?:type|disposition)$)/,
   modelOf: ({ model }) => (typeof model === 'string' ? model : ''),
   errorOf(response: JsonObject) {
-    // vLLM's errors can stand alone, and OpenRouter's within a choice.
+    // vLLM may send the error as the top-level object, and OpenRouter inside a choice.
     if (response['object'] === 'error') return response;
     const error = response['error'] || firstChoice(response)?.error;
     if (!error) return null;
@@ -46,19 +46,21 @@ export const openai = {
     return { answerTokens: asked > 0 ? asked : null, fixedChars };
   },
   routeOf({ provider, models }, headers) {
-    // OpenRouter's choice of hosts and fallbacks, and Anthropic's beta for long contexts.
+    // These options can change the model's limit of tokens: OpenRouter's choice of hosts and
+    // fallback models, and Anthropic's beta header for long contexts.
     const choices = [provider, models, headers['anthropic-beta']?.match(/context-\d+[km]/)?.[0]];
     return choices.some(Boolean) ? JSON.stringify(choices) : '';
   },
   isEditedByProvider({ context_management: given }) {
-    // Anthropic's form also comes in Chat Completions, for LiteLLM.
+    // Anthropic's form, `{ edits: [...] }`, also appears in Chat Completions requests to LiteLLM.
     const edits = [isObject(given) ? given['edits'] : given].flat().filter(isObject);
-    // Claude Code names the edit of thinking in every request, and that bounds no history.
+    // Ignore `clear_thinking`: Claude Code sends that edit in every request, and it does not limit
+    // the length of the history.
     return edits.some(({ type }) => !stringFrom(type).startsWith('clear_thinking'));
   },
   leastTokensOf(messages, { system, instructions } = {}) {
     const items = messages.map(({ value }) => value);
-    // The provider reads nothing before its own compaction.
+    // The provider ignores all items before its own compaction item.
     const read = items.slice(items.findLastIndex(({ type }) => type === 'compaction') + 1);
     const texts = read.filter(({ type }) => type !== 'reasoning').flatMap(textsOf);
     const prompt = textsOf({ content: system ?? instructions });
@@ -84,7 +86,10 @@ export function isRefusal({ messages, head }: Answer): boolean {
   return messages.some(({ parts }) => parts.some(({ type }) => type === 'refusal'));
 }
 
-/** A deferred tool is not in the prompt until a search finds it. The usage then shows its size. */
+/**
+ * Drops the tools with `defer_loading`, which are not in the prompt until a tool search finds them.
+ * From then on, the reported usage accounts for their size.
+ */
 function loadedTools(tools: unknown): unknown {
   if (!Array.isArray(tools)) return tools;
   return tools.filter(isLoaded).map((tool) => {
@@ -97,7 +102,7 @@ function isLoaded(tool: unknown): boolean {
   return asObject(tool)['defer_loading'] !== true;
 }
 
-/** Templates leave out the thoughts of earlier answers. */
+/** Strips `<think>` sections, because chat templates leave them out of earlier answers. */
 function withoutThoughts(text: string): string {
   return text.split('</think>').at(-1) ?? '';
 }

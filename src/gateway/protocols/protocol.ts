@@ -14,25 +14,31 @@ export interface ServerEvent {
   readonly data: string;
 }
 
-/** An answer as it is stored: its messages, and all else of the response. */
+/** An answer as it is stored: its messages, and the response's other members in `head`. */
 export interface Answer {
   readonly messages: readonly ItemMessage[];
   readonly head: JsonObject;
-  /** Members that repeat the request, such as its tools. They take the place of those in `head`. */
+  /** Members of the response that repeat the request, such as `tools`. They override `head`. */
   readonly echo?: JsonObject;
-  /** All choices, if there are several. `messages` has the first that is not empty. */
+  /** All choices, if there are several. `messages` then has the first choice that is not empty. */
   readonly choices?: readonly ItemMessage[];
 }
 
-/** Follows the events of one stream. */
+/** Accumulates the events of one stream into a response. */
 export interface Accumulator {
-  /** Returns the chunk to show; null hides it. */
+  /** Adds a chunk. Returns the chunk to send to the program, or null to send nothing. */
   add(chunk: JsonObject): JsonObject | null;
   /** The model has written something. */
   readonly hasOutput: boolean;
-  /** The upstream has ended every choice. The program must not see that before the answer is stored. */
+  /**
+   * The upstream has ended every choice. The program must not see that end before the answer is
+   * stored.
+   */
   readonly isComplete: boolean;
-  /** Of an incomplete answer, only the words: half a call would spoil every later request. */
+  /**
+   * The response so far. If it is incomplete, tool calls are dropped and only text is kept: a
+   * partial tool call in the history would make every later request invalid.
+   */
   response(isComplete: boolean): JsonObject;
 }
 
@@ -42,7 +48,7 @@ export interface RequestState {
   readonly previous: string | null;
   /** The id of a context. */
   readonly conversation: string | null;
-  /** The server is to keep its turn. If it names no conversation, it then begins one. */
+  /** The request asks the server to store this turn. If it names no conversation, it starts one. */
   readonly isKept: boolean;
 }
 
@@ -50,7 +56,7 @@ export interface Window extends Pick<WindowParts, 'fields'> {
   readonly messages: MessageList;
 }
 
-/** A request's messages, parted by a cut. */
+/** A request's messages, divided into those that a cut keeps and those that it drops. */
 export interface Choice {
   readonly kept: MessageList;
   readonly dropped: MessageList;
@@ -63,7 +69,10 @@ export interface Vendor {
   modelOf(request: JsonObject): string;
   /** The error in a response or a chunk that came with status 200; null if there is none. */
   errorOf(response: JsonObject): JsonObject | null;
-  /** The error that a response's reason to stop stands for if it has no output; null if none. */
+  /**
+   * The error that a response's stop reason implies when there is no output, such as an overflow of
+   * the model's context. Null if the stop reason implies none.
+   */
   stopErrorOf(response: JsonObject): JsonObject | null;
   /** Whether a whole response has anything that the model wrote. */
   hasOutput(response: JsonObject): boolean;
@@ -72,61 +81,97 @@ export interface Vendor {
 export interface Protocol extends Vendor {
   readonly path: string;
   readonly format: WindowFormat;
-  /** The member of a request that has the conversation. */
+  /** The name of the request member that holds the messages. */
   readonly member: string;
 
-  /** Each message is parsed when it is read. That, too, throws ApiError. */
+  /**
+   * The request's messages, each parsed on first access. So both this call and a later access can
+   * throw ApiError.
+   */
   messagesOf(request: RequestParts): readonly SentMessage[];
   /** Throws ApiError. */
   stateOf(request: JsonObject): RequestState;
   userOf(request: JsonObject): string | null;
   isStreamed(request: JsonObject): boolean;
-  /** The tokens that a request reserves for its answer, if it says so, and the size of its other input. */
+  /**
+   * The space that a request needs beside its messages: the tokens that it reserves for the answer
+   * (null if it does not say), and the characters of its tools and instructions.
+   */
   roomOf(request: JsonObject): {
     readonly answerTokens: number | null;
     readonly fixedChars: number;
   };
-  /** The choices beside the model's name that may change its size; '' if there are none. */
+  /**
+   * A key for the request's options, other than the model's name, that may change the model's limit
+   * of tokens, such as OpenRouter's choice of provider. '' if there are none.
+   */
   routeOf(request: JsonObject, headers: Readonly<Record<string, string>>): string;
   /** Whether the request asks the provider to shorten its history. */
   isEditedByProvider(request: JsonObject): boolean;
 
-  /** The fewest tokens that any model counts when it reads the messages and the system prompt. */
+  /** A lower bound, for any tokenizer, on the tokens of the messages and the system prompt. */
   leastTokensOf(messages: MessageList, request?: JsonObject): number;
 
-  /** Members that the upstream gets otherwise in a conversation; undefined removes one. */
+  /**
+   * Members of the request to override when the store keeps the conversation's state. Undefined
+   * removes a member.
+   */
   changesOf(request: JsonObject): JsonObject;
   /** Members that ask for the usage. Some servers refuse them. */
   usageRequestOf(request: JsonObject): JsonObject;
-  /** The messages and the members that a window replaces. */
+  /** Returns the messages and the members to send so that the model gets `window`. */
   withWindow(request: RequestParts, window: Window): RequestParts;
-  /** As `withWindow`, but the messages are not stored, and follow the window. Needs `previous`. */
+  /**
+   * Like `withWindow`, for a request whose messages are not stored, and so are appended to the
+   * window. Only an API whose requests can name a previous response needs it.
+   */
   afterWindow?(request: RequestParts, window: Window): RequestParts;
-  /** Mends the messages that a cut has left of a request. Absent: they are valid as they are. */
+  /**
+   * Repairs the messages that a cut has kept, so that the API accepts them. Absent if the API needs
+   * no repair.
+   */
   validCut?(choice: Choice, request: RequestParts): MessageList;
-  /** Leaves only the newest `count` answers their thinking. Absent if thinking is not bound to the messages before it. */
+  /**
+   * Removes the thinking from all but the newest `count` answers. Present only for an API that
+   * rejects thinking once the messages before it have changed.
+   */
   withFreshThinking?(messages: MessageList, count: number): MessageList;
-  /** Whether the provider has paused the turn, and wants this response back as it is. */
+  /**
+   * Whether the provider has paused the turn. To resume it, the program sends this response back.
+   */
   isPaused?(response: JsonObject): boolean;
-  /** The token, in a response or a request, that continues a turn only with unchanged messages. */
+  /**
+   * The resume token in a response or a request. The provider accepts it only with the same
+   * messages as in the paused request.
+   */
   resumeTokenIn?(members: JsonObject): string | undefined;
 
-  /** A response names its context from its first event on. */
+  /**
+   * Whether responses identify their context, from the first event on. If so, a response cannot
+   * begin until its context is known.
+   */
   readonly namesContext: boolean;
-  /** Members of the response that are the gateway's. `seq`: at or before its first message. */
+  /**
+   * Members of the response that the gateway sets, such as its id. `seq` is at or before the seq of
+   * the response's first message.
+   */
   ownOf(request: JsonObject, place: { readonly context: string; readonly seq: number }): JsonObject;
-  /** The response as the program gets it; absent if that is the upstream's. */
+  /** Merges the members from `ownOf` into a response. Absent if responses pass unchanged. */
   withOwn?(response: JsonObject, own: JsonObject): JsonObject;
   accumulator(request: JsonObject, own: JsonObject): Accumulator;
-  /** Whether a chunk before the first output is one that opens any answer. */
+  /**
+   * Whether a chunk before the first output is one that opens every answer, like `message_start`.
+   */
   isOpening(chunk: JsonObject): boolean;
   /** Whether this event is the last of its stream. */
   isLast(event: ServerEvent): boolean;
   errorEvent(error: { readonly code: string; readonly message: string }): ServerEvent;
 
-  /** Null if it is no answer of this API. Never throws. */
+  /**
+   * Converts a response to its stored form. Null if it holds no answer of this API. Never throws.
+   */
   answerOf(response: JsonObject): Answer | null;
   responseOf(answer: Answer): JsonObject;
-  /** A stream that has the response. */
+  /** Converts a whole response to the events that would stream it. */
   eventsOf(response: JsonObject, request: JsonObject): ServerEvent[];
 }

@@ -1,4 +1,7 @@
-/** Puts a response together from its events, and adds what llama.cpp leaves out and clients require. */
+/**
+ * Assembles a response of the Responses API from its stream events. It also adds the members that
+ * llama.cpp omits and clients require.
+ */
 import { cloneExact } from '../../base/exact-json.ts';
 import { isObject, numberFrom, stringFrom, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
@@ -9,7 +12,9 @@ type Fields = Record<string, unknown>;
 const LAST_EVENT = /^response\.(?:completed|incomplete|failed)$/;
 const STEP = /^response\.(.+)\.(added|delta|done)$/;
 
-/** The place of an event's words: a part in a list of an item. */
+/**
+ * The destination of an event's text: the item's type, its list, the part's type, and the field.
+ */
 interface Place {
   readonly item: 'message' | 'reasoning';
   readonly list: 'content' | 'summary';
@@ -20,7 +25,7 @@ interface Place {
 const TEXT: Place = { item: 'message', list: 'content', part: 'output_text', field: 'text' };
 const THOUGHT: Place = { ...TEXT, item: 'reasoning', part: 'reasoning_text' };
 const SUMMARY: Place = { ...THOUGHT, list: 'summary', part: 'summary_text' };
-/** By the middle of an event's type. */
+/** Keyed by the middle of an event's type: `output_text` for `response.output_text.delta`. */
 const PLACES = new Map<string, Place>([
   ['content_part', TEXT],
   ['output_text', TEXT],
@@ -31,7 +36,7 @@ const PLACES = new Map<string, Place>([
   ['reasoning_summary_part', SUMMARY],
   ['reasoning_summary_text', SUMMARY],
 ]);
-/** The member of a call that an event fills. */
+/** The member of a tool call that an event fills, keyed like PLACES. */
 const INPUTS = new Map([
   ['function_call_arguments', 'arguments'],
   ['custom_tool_call_input', 'input'],
@@ -42,7 +47,7 @@ export function withOwn(response: JsonObject, own: JsonObject): JsonObject {
   return { ...response, ...(Array.isArray(output) && { output: output.map(withId) }), ...own };
 }
 
-/** llama.cpp's calls have no id, which the AI SDK requires. */
+/** llama.cpp's tool calls have no `id`, which the AI SDK requires, so `call_id` is used for it. */
 function withId(item: JsonObject): JsonObject {
   return item?.['call_id'] && !item['id'] ? { ...item, id: item['call_id'] } : item;
 }
@@ -51,7 +56,7 @@ export class ResponseAccumulator implements Accumulator {
   hasOutput = false;
   isComplete = false;
   readonly #own: JsonObject;
-  /** By `output_index`, in the order of their first events. */
+  /** The output items so far, by `output_index`, in the order of their first events. */
   readonly #items = new Map<unknown, Fields>();
   readonly #done = new Set<JsonObject>();
   readonly #indexes = new Map<unknown, number>();
@@ -109,7 +114,8 @@ export class ResponseAccumulator implements Accumulator {
     const id = item?.['id'] ?? chunk['item_id'];
     if (id === undefined) return chunk;
     if (!this.#indexes.has(id)) this.#indexes.set(id, this.#indexes.size);
-    // No event announces the part that takes the deltas of reasoning.
+    // A server that omits `output_index` also never announces the part that its reasoning deltas go
+    // into, so add an empty part to the new item.
     const isBare = item?.['type'] === 'reasoning' && chunk['type'] === 'response.output_item.added';
     const shown = isBare ? { ...item, content: [{ type: 'reasoning_text', text: '' }] } : item;
     const inner = item ? { item: shown } : { content_index: chunk['content_index'] ?? 0 };
@@ -120,7 +126,7 @@ export class ResponseAccumulator implements Accumulator {
     if (!isObject(given)) return;
     const key = index ?? given['call_id'] ?? given['type'];
     const before = this.#items.get(key);
-    // The words may have come only as deltas.
+    // Some servers send the text only in deltas, and then an empty item. Keep the accumulated text.
     const keepsWords = before !== undefined && hasWords(before) && !hasWords(given);
     const item = keepsWords && before['type'] === given['type'] ? before : cloneExact(given);
     const isOther =
@@ -131,7 +137,10 @@ export class ResponseAccumulator implements Accumulator {
     this.hasOutput ||= isWritten(item);
   }
 
-  /** Frees the key of an item, for a server that gives the same index to several. */
+  /**
+   * Moves the item at `key` to a key of its own, keeping the order. Some servers reuse one
+   * `output_index` for several items.
+   */
   #retire(key: unknown): void {
     const entries = [...this.#items];
     this.#items.clear();
@@ -151,7 +160,9 @@ export class ResponseAccumulator implements Accumulator {
     this.hasOutput ||= hasText(part);
   }
 
-  /** Makes the item and the part if no event has announced them. */
+  /**
+   * Returns the part that an event writes to. Creates it and its item if no event announced them.
+   */
   #partAt(place: Place, chunk: JsonObject): Fields {
     const key = chunk['output_index'] ?? place.item;
     let item = this.#items.get(key);
@@ -178,7 +189,9 @@ export class ResponseAccumulator implements Accumulator {
   }
 }
 
-/** An event has the next piece of a text as `delta`, or all of it. */
+/**
+ * Applies an event to `holder[field]`. The event has either a `delta` to append, or the whole text.
+ */
 function write(holder: Fields, field: string, chunk: JsonObject): void {
   const { delta, [field]: whole } = chunk;
   if (typeof delta === 'string') holder[field] = `${holder[field] ?? ''}${delta}`;
@@ -198,7 +211,9 @@ function hasWords({ content, summary }: JsonObject): boolean {
   return [content, summary].flat().some(hasText);
 }
 
-/** A message or reasoning that is only announced has nothing yet. */
+/**
+ * Whether an item counts as output. A message or reasoning item does so only once it has content.
+ */
 function isWritten(item: JsonObject): boolean {
   const isText = item['type'] === 'message' || item['type'] === 'reasoning';
   return !isText || hasWords(item) || Boolean(item['encrypted_content']);

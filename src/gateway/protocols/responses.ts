@@ -1,4 +1,7 @@
-/** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
+/**
+ * OpenAI's Responses API in the gateway. The store keeps the conversation's state, so the upstream
+ * is asked to keep none.
+ */
 import { ApiError } from '../../base/errors.ts';
 import { asObject, isObject, listIn, stringFrom, type JsonObject } from '../../base/json.ts';
 import { lazyMap } from '../lazy-map.ts';
@@ -24,7 +27,9 @@ const FORMAT = 'openai-responses';
 /** Members of a response that repeat its request, each with its empty value. */
 const ECHOED = { tools: [], instructions: null };
 const REASONING = 'reasoning.encrypted_content';
-/** OpenAI refuses to include reasoning for its other models. */
+/**
+ * OpenAI's reasoning models. For any other model, OpenAI rejects a request to include REASONING.
+ */
 const THINKS = /^(?:o\d|gpt-[5-9])(?!.*chat)/;
 /** Removes the members that name a conversation of the store. */
 export const WITHOUT_STATE = { previous_response_id: undefined, conversation: undefined };
@@ -54,7 +59,8 @@ export const responses: Protocol = {
   },
   usageRequestOf: () => ({}),
   withWindow({ fields, messages: items }, window) {
-    // The window has the whole of an item that the request only names.
+    // A request may refer to an item by its id alone. The upstream stores no items, so use only the
+    // window's messages then, which have the full content.
     const sent = items.some(({ value }) => isAbridged(value)) ? [] : items;
     const messages = windowMessages(window, { fields, messages: sent }, messageOf);
     const stored = window.fields.instructions;
@@ -64,7 +70,8 @@ export const responses: Protocol = {
   },
   afterWindow({ fields, messages: added }, window) {
     const answered = new Set(added.filter(isOutput).map(({ value }) => value['call_id']));
-    // A window has a stand-in for the output of each call that is still open.
+    // A window has a placeholder output for each unanswered tool call. Drop the placeholder if the
+    // request brings the real output.
     const stays = (item: WireMessage) => !isOutput(item) || !answered.has(item.value['call_id']);
     const messages = [...window.messages.filter(stays), ...added];
     return responses.withWindow({ fields, messages: [] }, { ...window, messages });
@@ -95,7 +102,7 @@ export const responses: Protocol = {
   responseOf: ({ messages, head, echo }) => ({
     ...head,
     ...echo,
-    // Earlier releases kept the order of each item's members here, and its id.
+    // Receipts from earlier releases have each item's id and member order in `head.output`.
     output: messages
       .flatMap(itemsOf)
       .map((item, i) => ({ ...asObject(listIn(head['output'])[i]), ...item })),
@@ -163,7 +170,10 @@ function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
   return [added, ...texts, done];
 }
 
-/** The items of one answer must be read in their order. */
+/**
+ * Returns a parser for items. It must get the items of one answer in order, because it tracks which
+ * of them follow a reasoning item.
+ */
 function itemReader({ isAnswer }: { readonly isAnswer: true | undefined }) {
   const afterReasoning = new Set<number>();
   return (item: JsonObject, index: number): SentMessage => {
@@ -181,7 +191,10 @@ function itemsOf(stored: ItemMessage): JsonObject[] {
   return spelt === null ? itemsOfMessage(stored) : [spelt.message];
 }
 
-/** Takes any object: the upstream judges it. */
+/**
+ * Converts an item to its stored form. It accepts any object, because validation is left to the
+ * upstream.
+ */
 function messageOf(item: JsonObject): ItemMessage {
   const { type, role, content } = item;
   const stored = role === '' ? null : messageOfItem(item);

@@ -1,4 +1,7 @@
-/** Makes a message of any form storable, with the spelling by which it returns as it came. */
+/**
+ * Converts a request's messages to their stored form. A message is stored with its spelling: a
+ * record of its original JSON form, from which it can be sent again exactly as it came.
+ */
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { lazyMap } from '../lazy-map.ts';
 import { exceeds, PART_TYPE_BYTES_MAX } from '../../messages/message-limits.ts';
@@ -11,13 +14,19 @@ import {
   type SpeltMessage,
 } from '../../providers/index.ts';
 
-/** A message of a request. Most are stored already, so only the new ones get a spelling. */
+/**
+ * A message of a request. Most of them are stored already, so the spelling is computed from `spelt`
+ * only when a message is appended (`withSpelling`).
+ */
 export interface SentMessage extends ItemMessage {
-  /** Absent for a plain message, which needs none. */
+  /** The message in its original form. Absent for a plain message, which needs no spelling. */
   readonly spelt?: SpeltMessage | undefined;
 }
 
-/** Reads the member `messages` of two APIs, and puts `prompt` before it. */
+/**
+ * Lazily parses the member `messages` of Chat Completions or the Messages API, and puts `prompt`
+ * before the result.
+ */
 export function messagesWithRoles(
   { fields, messages }: RequestParts,
   read: (message: JsonObject) => SentMessage,
@@ -33,14 +42,14 @@ export function messagesWithRoles(
   });
 }
 
-/** The message as an append takes it. */
+/** Prepares a message for an append, by putting its spelling into its metadata. */
 export function withSpelling({ spelt, ...message }: SentMessage): ItemMessage {
   if (spelt === undefined) return message;
   const metadata = { ...message.metadata, [SPELLING]: spellingOf(spelt, message.parts) };
   return { ...message, metadata };
 }
 
-/** An append takes only parts that have a type. */
+/** Converts any value to a part with a valid `type`, because an append rejects other parts. */
 export function typedPart(value: unknown): JsonObject {
   if (typeof value === 'string') return { type: 'text', text: value };
   if (!isObject(value)) return { type: 'unknown', value };

@@ -1,7 +1,8 @@
 /**
- * The messages that a model gets in place of a request's. The log has each message as it was first
- * spelt, but a program may spell it otherwise in each request, as when it moves its cache marks.
- * So the request's own spelling counts, as far as the window has the same messages.
+ * Builds the messages that the model gets when a window replaces those of a request. The log has
+ * each message in the JSON form (the spelling) in which it first arrived, but a program may change
+ * that form in each request, for example by moving its cache breakpoints. So wherever the window
+ * and the request have the same message, the request's form is sent.
  */
 import type { JsonObject } from '../../base/json.ts';
 import type { MessageList, RequestParts, WireMessage } from '../../ingest/index.ts';
@@ -13,7 +14,7 @@ import type { Window } from './protocol.ts';
 
 type MessageOf = (message: JsonObject) => ItemMessage;
 
-/** A message of the window, and the same one in the request. */
+/** The indexes of the same message in the window (`shown`) and in the request (`sent`). */
 interface Pair {
   readonly shown: number;
   readonly sent: number;
@@ -27,13 +28,19 @@ export function windowMessages(window: Window, request: RequestParts, messageOf:
   return withValidBreakpoints(shown, { others: request.fields, isPrompt });
 }
 
-/** Pairs the messages before the first answer from the start, and the other messages from the end. */
+/**
+ * Replaces messages of the window with the same messages from the request. Those before the first
+ * answer are paired from the start of both lists, and the others from the end.
+ */
 class Respelling {
   readonly #shown: MessageList;
   readonly #sent: MessageList;
   readonly #messageOf: MessageOf;
   readonly #changed: ReadonlySet<number>;
-  /** A dialect needs what a program may drop from an answer, such as its reasoning. */
+  /**
+   * Whether answers stay as the window has them. A model's dialect may require parts that programs
+   * drop from an answer, such as its reasoning.
+   */
   readonly #keepsAnswers: boolean;
 
   constructor({ fields, messages }: Window, request: RequestParts, messageOf: MessageOf) {
@@ -48,7 +55,8 @@ class Respelling {
     const prompt = this.#promptPairs();
     const tail = this.#tailPairs(prompt.length);
     const result: (WireMessage | null)[] = [...this.#shown];
-    // Between the pairs is the reasoning that the program has dropped.
+    // Clear the paired tail. The loop below refills the pairs, so this removes only the unpaired
+    // messages between them: reasoning that the program has dropped.
     if (!this.#keepsAnswers) result.fill(null, tail.at(-1)?.shown ?? result.length);
     for (const { shown, sent } of [...prompt, ...tail]) {
       const isKept = this.#keepsAnswers && this.#sentAt(sent).role === 'assistant';
@@ -68,7 +76,7 @@ class Respelling {
     return pairs;
   }
 
-  /** Newest first. */
+  /** Pairs messages from the end of both lists, down to index `start`. Returns the newest first. */
   #tailPairs(start: number): Pair[] {
     const pairs: Pair[] = [];
     let sent = this.#sent.length - 1;
@@ -77,7 +85,8 @@ class Respelling {
       if (this.#isSame({ shown, sent })) pairs.push({ shown, sent: sent-- });
       else if (!this.#isSilent(shown)) break;
     }
-    // Reasoning needs the item after it as the model wrote it.
+    // A reasoning item must be followed by its next item exactly as the model wrote it. So if the
+    // window has reasoning just before the oldest pair, that pair keeps the window's form.
     while (pairs.length > 0 && this.#isSilent((pairs.at(-1)?.shown ?? 0) - 1)) pairs.pop();
     return pairs;
   }
@@ -101,7 +110,10 @@ class Respelling {
     return this.#read(this.#sent[index]?.value ?? {});
   }
 
-  /** Only the spelling has the settings of a system message. */
+  /**
+   * Parses a message, and attaches its original form. `keyOf` needs that, because the settings in a
+   * system message, such as the effort, are not among its parts.
+   */
   #read(message: JsonObject) {
     return { ...this.#messageOf(message), spelt: { message } };
   }
