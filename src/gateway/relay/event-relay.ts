@@ -1,5 +1,5 @@
 /**
- * Sorts the events of one attempt's stream:
+ * Decides when each event of one attempt's stream is passed to the program:
  *
  *   before the first output   held for a moment, because the attempt may be refused and repeated
  *   from then on              shown at once
@@ -19,9 +19,15 @@ export interface EventRelayOptions {
   readonly meter: Pick<CallMeter, 'noteOutput'>;
   readonly stream: ProgramStream;
   readonly withoutSecrets: (text: string) => string;
-  /** No answer is stored: chunks are shown as they came and when they came, or not at all. */
+  /**
+   * Set for a call whose answer is not stored. Chunks are then passed on unchanged, and only the
+   * stream's last event is held. A chunk that the accumulator hides is still dropped.
+   */
   readonly isVerbatim?: boolean;
-  /** Takes each chunk that is not held for a refusal. */
+  /**
+   * Receives the JSON of each chunk, for the draft. Chunks before the first output arrive only when
+   * they are released, so those of a refused attempt can be discarded.
+   */
   readonly onChunk?: (json: string) => void;
 }
 
@@ -30,27 +36,30 @@ type StreamEnd = { kind: 'none' } | { kind: 'complete' } | { kind: 'error'; erro
 /** An event or a comment, as the program gets it. */
 interface Piece {
   readonly text: string;
-  /** Null unless it is a chunk. */
+  /** The event's data on one line, if that is a JSON object (a chunk). Otherwise null. */
   readonly json: string | null;
   readonly kind: 'comment' | 'opening' | 'other';
 }
 
 export class EventRelay {
   ending: StreamEnd = { kind: 'none' };
-  /** No further event is due. */
+  /** The stream's last event, such as `[DONE]`, has arrived. */
   isOver = false;
-  /** Null once the events before the first output are released. */
+  /** Buffer of the events before the first output. Null once they are released. */
   #early: Piece[] | null;
   #due = '';
   #last = '';
   readonly #options: EventRelayOptions;
-  /** An earlier attempt has opened the answer. */
+  /**
+   * The program already got the opening events, such as `message_start`, from an earlier attempt.
+   * It must not get them twice.
+   */
   readonly #skipsOpening: boolean;
   readonly #decoder = new StringDecoder();
   readonly #parser = createParser({
     onComment: (comment) => this.#show({ text: `: ${comment}\n\n`, json: null, kind: 'comment' }),
     onEvent: (event) => this.#add(event),
-    // Older llama.cpp writes an error as a field of its own.
+    // Older llama.cpp sends an error in a nonstandard SSE field, `error:`, instead of `data:`.
     onError: ({ field, value }) => {
       if (field === 'error')
         this.#add({ data: `{"error":${objectIn(value ?? '') ? value : JSON.stringify(value)}}` });
@@ -63,13 +72,13 @@ export class EventRelay {
     this.#skipsOpening = options.stream.shown === 'opening';
   }
 
-  /** Returns the text that the program gets now. */
+  /** Parses more bytes of the stream. Returns the text to send to the program now. */
   read(bytes: Buffer): string {
     this.#parser.feed(this.#decoder.write(bytes));
     return this.#take();
   }
 
-  /** The last event of a body may lack its blank line. */
+  /** Flushes the parser at the end of the body, whose last event may lack its blank line. */
   readEnd(): void {
     if (!this.isOver) this.#parser.feed(`${this.#decoder.end()}\n\n`);
   }
@@ -80,7 +89,7 @@ export class EventRelay {
     return this.#take();
   }
 
-  /** All that the program has not got. */
+  /** Returns all events that are still held, including the end of the answer. */
   rest(): string {
     return this.release() + this.#last;
   }
@@ -131,7 +140,9 @@ export class EventRelay {
     }
   }
 
-  /** An error may quote the upstream's key. */
+  /**
+   * Parses an event. Secrets are masked in an error event, which may quote the upstream's API key.
+   */
   #read(given: ServerEvent) {
     const { protocol, withoutSecrets } = this.#options;
     const chunk = this.isOver ? null : objectIn(given.data);
@@ -149,7 +160,7 @@ export class EventRelay {
     return protocol.stopErrorOf(accumulator.response(true));
   }
 
-  /** The first error counts: it says the most. */
+  /** Records how the stream ended. The first error is kept, because it is the most informative. */
   #noteEnding(error: JsonObject | null): void {
     const { isComplete, hasOutput } = this.#options.accumulator;
     if (this.ending.kind === 'error') return;

@@ -1,12 +1,20 @@
-/** Takes the upstream's key out of an error in a body that is passed on piece by piece. */
+/**
+ * Masks the upstream's API key in errors within a response body that is streamed to the program.
+ */
 import { pipeline, Transform } from 'node:stream';
 import { withReaders, type UpstreamAnswer } from '../../models/index.ts';
 
-/** Within a JSON string its quotes would be escaped, so no text of a model matches. */
+/**
+ * Matches an `"error"` member that is not null. The model's own text cannot match, because quotes
+ * are escaped inside a JSON string.
+ */
 const ERROR = /"error"(?!\s*:\s*null)/;
 const OVERLAP = '"error"'.length - 1;
 
-/** Bytes pass at once until an error begins. From then on they pass as whole lines, masked. */
+/**
+ * Bytes pass through unchanged until an error appears. From then on they are buffered into whole
+ * lines and masked, so that a key split across two chunks is still found.
+ */
 export function maskedAnswer(answer: UpstreamAnswer): UpstreamAnswer {
   const mask = (text: string): Buffer => Buffer.from(answer.withoutSecrets(text), 'latin1');
   let hasError = false;
@@ -27,7 +35,8 @@ export function maskedAnswer(answer: UpstreamAnswer): UpstreamAnswer {
     },
     flush: (done) => done(null, mask(held)),
   });
-  // An error reaches the reader of the masked body.
+  // The callback can ignore a stream error: `pipeline` destroys `masking` with it, so the reader of
+  // the masked body gets it.
   pipeline(answer.body, masking, () => undefined);
   return { ...answer, body: withReaders(masking) };
 }

@@ -1,6 +1,6 @@
 /**
- * The stream that a program gets. It outlasts the attempts at the upstream, and is never quiet for
- * so long that a load balancer would close it.
+ * The event stream to the program, which all attempts of a call share. It sends keep-alive
+ * comments, so that a load balancer does not close it as idle.
  */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Pacer } from '../pacer.ts';
@@ -11,25 +11,28 @@ export const STREAM_HEADERS = {
   'cache-control': 'no-cache, no-transform',
   'x-accel-buffering': 'no',
 };
-/** Claude Code warns of a stream that is quiet for 20 s. */
+/** Idle time before a keep-alive comment. Claude Code warns of a stream that is silent for 20 s. */
 const QUIET_MS = 15_000;
 const UNSENT_CHARS_MAX = 16_384;
 
 export class ProgramStream {
-  /** The events before an answer's first output that the program has got: none, those that open any answer, or more. */
+  /**
+   * The events that the program has received: none, only those that open every answer (such as
+   * `message_start`), or more. After `more`, a refused attempt can no longer be retried.
+   */
   shown: 'nothing' | 'opening' | 'more' = 'nothing';
   readonly #respond: Respond;
   readonly #heartbeat: NodeJS.Timeout;
   #out: ServerResponse | null = null;
   #unsent = '';
 
-  /** `close` must follow. */
+  /** Starts the keep-alive timer, so the caller must call `close` or `end`. */
   constructor(respond: Respond) {
     this.#respond = respond;
     this.#heartbeat = setTimeout(() => this.write(': keep-alive\n\n'), QUIET_MS);
   }
 
-  /** Its status is sent, so any error must come as an event. */
+  /** Whether the HTTP status has been sent. From then on, an error must be sent as an event. */
   get hasBegun(): boolean {
     return this.#out !== null;
   }
@@ -39,7 +42,10 @@ export class ProgramStream {
     return (this.#out ??= this.#respond(200, { ...headers, ...STREAM_HEADERS }));
   }
 
-  /** Takes whole events. False: the program is behind. */
+  /**
+   * Writes `text`, which must consist of whole events. Returns false on backpressure: the caller
+   * should then wait for `drain`.
+   */
   write(text: Buffer | string, pacer?: Pacer): boolean {
     this.#unsent += text;
     if (pacer === undefined || this.#unsent.length > UNSENT_CHARS_MAX) this.#flush();

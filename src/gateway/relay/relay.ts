@@ -1,4 +1,4 @@
-/** Passes an answer of the upstream on to the program, and holds back its end until it is stored. */
+/** Relays the upstream's answer to the program, and withholds its end until it is stored. */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { finished } from 'node:stream';
 import { ApiError } from '../../base/errors.ts';
@@ -22,19 +22,25 @@ import type { Protocol, Vendor } from '../protocols/protocol.ts';
 
 /** Time for which the events before the first output are held, in case a refusal follows. */
 const HOLD_MS = 2000;
-/** Time for the upstream to end its response after the last event, which keeps its connection usable. */
+/**
+ * Time that the upstream gets to end its response after the last event. Waiting for that end keeps
+ * the connection reusable.
+ */
 const LINGER_MS = 1000;
 
 type Failure = Parameters<Protocol['errorEvent']>[0];
 
-/** An answer of which the program has all but the end. */
+/** The result of relaying one attempt. The end of the response is withheld until `finish`. */
 export interface Relayed {
   readonly outcome: CallOutcome;
   /** Present if the upstream has refused the request before any output. */
   readonly refusal?: Refusal;
-  /** Present if the attempt has failed. A stream that has begun gets it as an event. */
+  /** Present if the attempt has failed. If the stream has begun, this is sent as an error event. */
   readonly error?: Failure;
-  /** Gives the program the end, or `failure` in its place. Throws an error that is to be the whole answer. */
+  /**
+   * Sends the withheld end of the response, or `failure` in its place. If the response has not
+   * begun, an ApiError is thrown rather than sent, and the route turns it into the response.
+   */
   readonly finish: (failure?: ApiError) => void;
 }
 
@@ -47,7 +53,10 @@ export interface Relay {
   readonly pacer?: Pacer;
 }
 
-/** `relayBody` gets the answer unless there is none, or its status is that of an error. */
+/**
+ * Handles a failed request, a redirect or an error status itself. Passes any other response to
+ * `relayBody`.
+ */
 export async function relayAnswer(
   answer: UpstreamAnswer | ApiError,
   { vendor, respond, meter }: Relay,
@@ -86,7 +95,10 @@ function unusable({ address }: UpstreamAnswer, how: string): ApiError {
   return new ApiError('upstream_failed', `The upstream at ${address} answered ${how}`);
 }
 
-/** `change` returns the response that the program gets: the same object for the same bytes. */
+/**
+ * Relays a JSON response that is not streamed. `change` returns the response for the program. If it
+ * returns its argument, the upstream's bytes are sent unchanged.
+ */
 export async function relayWhole(
   answer: UpstreamAnswer,
   { vendor, respond, meter, signal }: Relay,
@@ -117,7 +129,10 @@ export async function relayWhole(
   }
 }
 
-/** Passes a body of any form on as it comes. `read` returns the response in it. */
+/**
+ * Relays a body of any format as it arrives. At the end, `read` extracts from the whole body the
+ * JSON members that give the call's usage and outcome.
+ */
 export async function relayBytes(
   answer: UpstreamAnswer,
   { vendor, respond, meter, signal }: Relay,
@@ -137,7 +152,8 @@ export async function relayBytes(
   try {
     await pump(answer.body, reader, (bytes) => (out.write(bytes) ? null : out));
   } catch (error) {
-    // Only a broken connection tells the program that a body is incomplete.
+    // The status is already sent, so only closing the connection can tell the program that the body
+    // is incomplete.
     return { outcome: brokenOff(failureOf(error, signal), {}), finish: () => void out.destroy() };
   }
   return {
@@ -159,7 +175,7 @@ function outcomeOf(vendor: Vendor, response: JsonObject): Omit<Relayed, 'finish'
 
 interface StreamRelay
   extends Relay, Omit<EventRelayOptions, 'withoutSecrets' | 'stream' | 'meter'> {
-  /** The stream that all attempts share. Absent if the call has only one. */
+  /** The stream that all attempts share. Absent if the call is never retried. */
   readonly stream?: ProgramStream;
 }
 
@@ -205,16 +221,16 @@ export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): P
 }
 
 interface BodyReader {
-  /** Nothing more is due. */
+  /** The stream's last event has been read. */
   readonly isOver: boolean;
   readonly ending?: { readonly kind: string };
-  /** Returns what the program gets now. */
+  /** Consumes bytes of the body. Returns the data to send to the program now. */
   read(bytes: Buffer): Buffer | string;
 }
 
 /**
- * Resolves at the last event or at the end of the body. `write` returns the response of a program
- * that is behind, whose pace then holds the upstream back.
+ * Feeds `body` through `reader` to `write`, and resolves at the last event or the end of the body.
+ * On backpressure `write` returns the program's response, and `body` is paused until that drains.
  */
 function pump(
   body: UpstreamAnswer['body'],
@@ -253,7 +269,7 @@ function failedWithin(
   { hasOutput }: { hasOutput: boolean },
 ): Omit<Relayed, 'finish'> {
   const { usage } = response;
-  // The mark `unfinished` is true, and no count.
+  // A usage may have the flag `unfinished: true`, which must not be read as a token count.
   const isCount = (value: unknown): boolean => value !== true && numberFrom(value) > 0;
   const isBilled = isObject(usage) && Object.values(usage).some(isCount);
   const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });

@@ -1,4 +1,7 @@
-/** The reply to one call in a conversation. It relays each attempt in the form that the upstream has chosen. */
+/**
+ * The reply to one call in a conversation. It relays each attempt as a stream or as one JSON body,
+ * whichever the upstream sent.
+ */
 import { ApiError } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import type { UpstreamAnswer } from '../../models/index.ts';
@@ -22,10 +25,13 @@ interface ReplyOptions extends Omit<Relay, 'vendor'> {
 export class Reply {
   readonly #call: Pick<Turn, 'protocol' | 'body'>;
   readonly #options: ReplyOptions;
-  /** Set at once if the program asked for a stream: a model may think before its headers. */
+  /**
+   * Created up front if the program asked for a stream. A model may think for long before it sends
+   * headers, and the program needs keep-alives meanwhile.
+   */
   #stream: ProgramStream | null;
 
-  /** `close` must follow. */
+  /** The caller must call `close`, which stops the stream's keep-alive timer. */
   constructor(call: Pick<Turn, 'protocol' | 'body'>, options: ReplyOptions) {
     this.#call = call;
     this.#options = options;
@@ -34,7 +40,7 @@ export class Reply {
       : null;
   }
 
-  /** The program has got nothing that another attempt would contradict. */
+  /** Whether a retry is still possible: the program has received nothing specific to an attempt. */
   get mayRepeat(): boolean {
     return this.#stream?.shown !== 'more';
   }
@@ -59,13 +65,17 @@ export class Reply {
   }
 
   #isStream(answer: UpstreamAnswer): boolean {
-    // Some servers and proxies give a stream the type of any text.
+    // Some servers and proxies label an event stream `text/plain`. Accept that if the program asked
+    // for a stream.
     const isUnnamed =
       this.#stream !== null && String(answer.headers['content-type']).startsWith('text/plain');
     return answer.error === null && (isStream(answer) || isUnnamed);
   }
 
-  /** Once a stream has begun, an end that is no stream must come as its events. */
+  /**
+   * Wraps the result of an attempt that was not streamed. If the program's stream has already
+   * begun, as by a keep-alive, the response or error is converted to events.
+   */
   #orEvent(relayed: Relayed): Relayed {
     const { protocol, body } = this.#call;
     const finish = (failure?: ApiError): void => {
