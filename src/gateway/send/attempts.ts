@@ -1,4 +1,7 @@
-/** The attempts of one turn: prepares another after a refusal, and learns the model's size from the last. */
+/**
+ * The attempts to send one turn to the model. Prepares a retry after a refusal, and learns the
+ * model's size (its limit of tokens) from the results.
+ */
 import { nullOn } from '../../base/errors.ts';
 import { reasonOf } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
@@ -19,15 +22,25 @@ import { settingsFor } from '../plan/settings.ts';
 import { hasUncounted } from '../protocols/contents.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 
-/** Shortenings of one turn: enough to come from the largest guess down to the smallest model. */
+/**
+ * The most times that one turn's prompt is shortened. It is enough to get from the largest guessed
+ * size down to the smallest model.
+ */
 const SHORTER_MAX = 12;
-/** The most that the first shorter attempts keep, whatever the server counts. Then it is SHRINK. */
+/**
+ * The largest share of the prompt that the first and the second shortening may keep, whatever token
+ * counts the server reports. Later shortenings keep at most SHRINK, so that wrong counts cannot
+ * stall the search.
+ */
 const SHARES_MAX = [1, 0.9];
-/** The pauses after refusals of a crowded server. Each is up to twice as long, to spread the callers. */
+/**
+ * Backoff delays after refusals by an overloaded server. Jitter lengthens each by up to 100%, so
+ * that callers do not retry together.
+ */
 const CROWDED_MS = [250, 500, 1000, 2000, 4000];
 const REFIT_WAIT_MS = 1000;
 
-/** For `catch`: a past window cannot be read after an erasure. */
+/** For `catch`: returns null if a past window can no longer be read, as after an erasure. */
 const nullIfWindowGone = nullOn(
   'invalid_request',
   'context_not_found',
@@ -87,7 +100,11 @@ export class Attempts {
     };
   }
 
-  /** Records the recipe of a paused turn. A receipt gets only that of its own context. */
+  /**
+   * If the response pauses the turn, records how its prompt was built (the recipe), and caches that
+   * under the resume token. Returns the recipe for the receipt, unless its window belongs to
+   * another context: a receipt cannot say which context is meant.
+   */
   #notePause(response: JsonObject): Recipe | undefined {
     const { protocol } = this.#call;
     const token = protocol.resumeTokenIn?.(response);
@@ -100,7 +117,10 @@ export class Attempts {
     return context === this.#turn.conversation.context ? recipe : undefined;
   }
 
-  /** Prepares another attempt. False if none can help or the store fails: the program gets the refusal. */
+  /**
+   * Prepares another attempt. Returns false if no retry can help or the store fails. The program
+   * then gets the refusal.
+   */
   async prepareNext(refusal: Refusal, signal: AbortSignal): Promise<boolean> {
     const mayHelp = await this.#remedy(refusal, signal);
     if (mayHelp && this.#call.body.isWhole) this.omissions.apply();
@@ -109,7 +129,8 @@ export class Attempts {
 
   async #remedy(refusal: Refusal, signal: AbortSignal): Promise<boolean> {
     if (this.prompt.resumed !== undefined && refusal.kind !== 'crowded') {
-      // The other remedies change the messages, which a token forbids.
+      // The remedies below change the messages, but a resume token is valid only with the messages
+      // of the paused request.
       if (this.#call.protocol.resumeTokenIn?.(this.#call.body.fields) !== undefined) return false;
       this.prompt.resumed = undefined;
     }
@@ -120,12 +141,18 @@ export class Attempts {
     return ms !== undefined && pause(ms * (1 + Math.random()), signal);
   }
 
-  /** Learns the model's size from an answer's input tokens (`read`; 0 if unknown). Never throws. */
+  /**
+   * Learns the model's size from `read`, the input tokens that the upstream reported (0 if
+   * unknown). Never throws.
+   */
   learn(read: number): { wasTruncated: boolean } {
     return { wasTruncated: this.#guarded(() => this.#learn(read)) };
   }
 
-  /** Once the answer is stored, gives the context the budget that the learnt size leaves. Never rejects. */
+  /**
+   * Adjusts the context's budget to the model size that this turn has revealed. Call it after the
+   * answer is stored. Never rejects.
+   */
   async refit(): Promise<void> {
     if (this.#isFitDue) await within(REFIT_WAIT_MS, this.#refit().catch(this.#warn), undefined);
   }
@@ -162,14 +189,19 @@ export class Attempts {
     return ++this.#shortenings <= SHORTER_MAX && share > 0 && this.prompt.shorten(share);
   }
 
-  /** The share of the refused messages that fits. 0 or less if the room for the answer takes it all. */
+  /**
+   * The share of the refused prompt that should fit the model. 0 or less if the tokens reserved for
+   * the answer take up the whole limit.
+   */
   #shareThatFits({ limit, sent }: TooLong): number {
     if (limit === null) return SHRINK;
     const answerTokens = this.#answerTokens;
-    // The input alone would fit, so the server counts the answer too.
+    // The input alone is below the limit, so the server must be counting the tokens reserved for
+    // the answer too.
     const countsAnswer = sent !== null && sent < limit && answerTokens > 0;
     const room = countsAnswer ? limit - answerTokens : budgetWithin(limit, this.#call, 0);
-    // vLLM stops counting at its limit, and not every version says so.
+    // vLLM stops counting tokens at its limit, and not every version says so. A reported total
+    // within one token of the limit is thus only a lower bound, and our own estimate is used.
     const isCounted = sent !== null && Math.abs(sent + answerTokens - limit) > 1;
     const share = room / (isCounted ? sent : this.prompt.tokens);
     return share < 1 ? share : SHRINK;
@@ -180,7 +212,10 @@ export class Attempts {
     return protocol.roomOf(body.fields).answerTokens ?? 0;
   }
 
-  /** The least tokens sent, if the model surely read fewer; else null. Ollama truncates silently. */
+  /**
+   * Detects a prompt that the server truncated without an error, as Ollama does. Returns a lower
+   * bound on the tokens sent if the model clearly read fewer than that, and otherwise null.
+   */
   #tokensIfTruncated(read: number): number | null {
     const { protocol, body } = this.#call;
     if (protocol.isEditedByProvider(body.fields)) return null;

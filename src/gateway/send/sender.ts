@@ -1,4 +1,7 @@
-/** Sends a program's request to the upstream, and asks for its usage where the server allows that. */
+/**
+ * Sends a program's request to the upstream, and asks it to report the token usage. If the server
+ * rejects that option, the request is sent again without it.
+ */
 import { ApiError } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { LruCache } from '../../base/lru-cache.ts';
@@ -15,9 +18,12 @@ export interface Sending {
   readonly vendor: Vendor;
   /** Members of the request that are replaced for the upstream. */
   readonly changes: JsonObject;
-  /** Further members, which are left out if the upstream refuses them. */
+  /** Members that ask for the token usage. They are left out if the upstream rejects them. */
   readonly usageRequest: JsonObject;
-  /** Any refusal is blamed on `usageRequest` until the model has accepted it, not only one that names it. */
+  /**
+   * If true, a 400 or 422 is retried without `usageRequest` even if the error names none of its
+   * members. This stops once the model has accepted `usageRequest`.
+   */
   readonly mayBeRefusedUnnamed?: boolean;
   readonly signal: AbortSignal;
 }
@@ -31,7 +37,10 @@ export class Sender {
     this.#upstream = upstream;
   }
 
-  /** Resolves to the answer's beginning, or to the error for a program that gets none. */
+  /**
+   * Resolves once the upstream's response begins. If there is no response, resolves to the error
+   * for the program.
+   */
   async send(call: Call, sending: Sending): Promise<UpstreamAnswer | ApiError> {
     const { vendor, changes, usageRequest } = sending;
     const { body } = call;
