@@ -122,7 +122,7 @@ backup:
   timeZone: Etc/UTC
   # BACKUP_KEEP, such as "daily=7,monthly=6" or "all". Empty: every backup of 7 days, and one a week for 4 weeks.
   keep: ""
-  # Room for one compressed copy of all conversations, the archived ones too.
+  # Space for one compressed copy of all conversations, the archived ones too.
   storage:
     size: 10Gi
     # Empty: on the disk of the pod's machine. Otherwise each run gets a volume of this class.

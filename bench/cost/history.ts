@@ -40,7 +40,7 @@ export async function* play<Message>(
   }
 }
 
-/** The least fixed limit that has room for every guaranteed window. */
+/** The least fixed limit that has space for every guaranteed window. */
 export function leastLimit(setting: Setting, sizeOf: (least: readonly Entry[]) => number): number {
   return setting.conversation.calls.reduce(
     (most, end) => Math.max(most, sizeOf(leastOf(setting, end))),

@@ -7,7 +7,7 @@ import { leastLimit, play, type Framework } from './history.ts';
 import { SUMMARY_TOKENS, summaryCost } from './summaries.ts';
 
 const TOKEN = ' word';
-/** Triggers to try, as shares of the room between the kept tokens and the budget. */
+/** Triggers to try, as shares of the space between the kept tokens and the budget. */
 const TRIGGERS = [1 / 8, 2 / 8, 3 / 8, 4 / 8, 6 / 8, 1];
 
 interface Message {

@@ -34,7 +34,7 @@ type Item = Parameters<ThreadHistoryAdapter['append']>[0];
 
 const PAGE_SIZE = 100;
 const TITLE_LENGTH = 60;
-/** Leaves room for the rest of an id, and for the field's name in the metadata index. */
+/** Leaves space for the rest of an id, and for the field's name in the metadata index. */
 const PREFIX_BYTES_MAX = 200;
 /** Format of the messages of `useLocalRuntime`. */
 const LOCAL = 'assistant-ui';

@@ -13,7 +13,7 @@ import { verifiedBy } from './jwt.ts';
 
 const HEADER = { alg: 'HS256', typ: 'fastpaca+jwt' };
 const START = `${base64url.encode(JSON.stringify(HEADER))}.`;
-/** Leaves room in the 8 KiB that proxies allow for a request line or header. */
+/** Leaves space in the 8 KiB that proxies allow for a request line or header. */
 const TOKEN_BYTES_MAX = 6000;
 const TTL_SECONDS = { type: 'integer', minimum: 1, maximum: 86_400, default: 900 } as const;
 

@@ -18,7 +18,7 @@ import { restoreBackup, type RestoredBackup } from './restore-backup.ts';
 
 const PAGE = 64;
 const REMOVALS_MAX = 1000;
-/** Messages and images are decoded as for Postgres, and need no room. */
+/** Messages and images are decoded as for Postgres, and need no space. */
 const NO_ARCHIVE = {
   begin: async () => undefined,
   write: async () => undefined,

@@ -15,7 +15,7 @@ interface GroupScanOptions {
   readonly job: Job;
   readonly headers: HeaderReader;
   readonly leads: (group: number) => boolean;
-  /** The scan waits while the job's queue has no room for a page. */
+  /** The scan waits while the job's queue has no space for a page. */
   readonly isFull: () => boolean;
   readonly visit: (group: number, context: string, header: Uint8Array) => void;
 }

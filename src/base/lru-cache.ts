@@ -1,4 +1,4 @@
-/** The LRU cache of all rooms. Unlike the package lru-cache, it re-measures a value that was changed in place. */
+/** The LRU cache of all modules. Unlike the package lru-cache, it re-measures a value that was changed in place. */
 
 /** Entry of an LRU cache, in a list from the oldest to the newest. */
 interface Entry<T> {

@@ -57,7 +57,7 @@ function sharesOf(
     const progress = status.progress.find(({ replica }) => view.node(group, replica) === node);
     if (progress !== undefined && progress.match < status.commit - LAG_ENTRIES_MAX) continue;
     const applied = appliedIndexes?.[group] ?? 0;
-    // A replica that is stopped or needs a snapshot may not advance until its disk has room.
+    // A replica that is stopped or needs a snapshot may not advance until its disk has space.
     const isAdvancing = applied > 0 && progress?.state !== 'snapshot';
     if (isAdvancing && applied < (cooledIndexes.get(group) ?? 0)) return new Map();
     shares.set(group, excessBytes / hosted.length);

@@ -27,7 +27,7 @@ interface Value extends Pick<Assignment, 'value' | 'fault'> {
 const ASSIGNMENT = /^(?:export\s+)?([\w.-]+)\s*=(.*)$/s;
 const COMMENT = /^(?:[#;]|$)/;
 const SUBSTITUTION = /\$\{\w{1,128}[}:-]|^\$\(.*\)|^\$[A-Z_]+(?:\/|$)/;
-/** Of one quoted value: room for a chain of certificates. */
+/** Of one quoted value: space for a chain of certificates. */
 const VALUE_LINES_MAX = 1000;
 
 /** `isSetting`: names that an unclosed quote above them must not hide. */

@@ -1,6 +1,6 @@
 /**
  * Describes one call of the API. Its schema validates and types path and query, and is its entry in the OpenAPI document.
- * Bodies reach handlers as bytes, because client text is stored as it was sent; the ingest room validates them.
+ * Bodies reach handlers as bytes, because client text is stored as it was sent; the ingest module validates them.
  */
 import type { FastifyInstance, FastifyReply, FastifyRequest, FastifySchemaCompiler, FastifyTypeProvider, RawServerDefault } from 'fastify';
 import type { IncomingMessage, ServerResponse } from 'node:http';

@@ -9,7 +9,7 @@ import type { Socket } from 'node:net';
 
 /** Far more than the door starts, so calls wait at the door, where clients take turns. */
 export const READS_PER_TURN = 256;
-/** Leaves room for other sockets, so that a batch alone does not reach the bound. */
+/** Leaves capacity for other sockets, so that a batch alone does not reach the bound. */
 const RESUMES_PER_TURN = READS_PER_TURN / 2;
 
 export class ReadLimit {

@@ -1,6 +1,6 @@
 /**
  * The body of a call for a model, which may wait for minutes. It is kept for another attempt while
- * the node has room. Once the store has read it and the upstream has it, the node may drop it.
+ * the node has space. Once the store has read it and the upstream has it, the node may drop it.
  */
 import type { JsonObject } from '../base/json.ts';
 

@@ -118,7 +118,7 @@ export class Cooling {
     }
   }
 
-  /** A halted node has room for one attempt, so it waits until the archive takes images. */
+  /** A halted node has space for one attempt, so it waits until the archive takes images. */
   async #resumeNode(): Promise<void> {
     const { node, checkArchive } = this.#options;
     if (node?.canResume !== true) return;
@@ -141,7 +141,7 @@ export class Cooling {
     const { groups, idle, idleMs, now, bytesMax } = this.#options;
     const size = this.#waitingSize;
     const uncoveredBytes = (): number => (bytesMax?.() ?? Infinity) - size.bytes;
-    // The budget never grows. Rows that leave during a slow pass would otherwise make room for more.
+    // The budget never grows. Rows that leave during a slow pass would otherwise free space for more.
     let budgetBytes = uncoveredBytes();
     const isEnough = (): boolean => size.rows >= WAITING_ROWS_MAX || budgetBytes <= 0;
     if (groups().length === 0 || isEnough()) return;

@@ -15,7 +15,7 @@ export const PART_TYPE_BYTES_MAX = 128;
 export const TOKEN_COUNT_MAX = 10_000_000;
 /** Of a context. */
 export const METADATA_BYTES_MAX = 64 * 1024;
-/** Of a request, and so of a message. It has room for 32 MiB of files in base64. */
+/** Of a request, and so of a message. It has space for 32 MiB of files in base64. */
 export const BODY_BYTES_DEFAULT = 48 * 1024 * 1024;
 /** Shorter strings stay in the message. */
 export const ATTACHMENT_CHARS_MIN = 64 * 1024;

@@ -1,5 +1,5 @@
 /**
- * The only room that calls a model: the client of the operator's upstream, the records of its calls,
+ * The only module that calls a model: the client of the operator's upstream, the records of its calls,
  * summaries and embeddings. Nothing below it waits for a model, and a node without a model server
  * does not load it.
  */

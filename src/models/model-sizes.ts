@@ -130,7 +130,7 @@ export class ModelSizes {
     if (model.unconfirmed === null && (hasTakenMore || isSaidToTakeMore)) {
       model.unconfirmed = { taken, sent };
     } else if (model.largest >= Math.max(sent / 2, 2 * SIZE_MIN)) {
-      // The server may count the room for the answer too.
+      // The server may count the space for the answer too.
       this.#learn(model, model.largest + answerTokens);
     }
   }

@@ -5,7 +5,7 @@
 
 /** Sizes are those of the base64. */
 export interface FileLimits {
-  /** Of all files. It leaves room for the text of the request. */
+  /** Of all files. It leaves space for the text of the request. */
   readonly bytes: number;
   readonly images: number;
   readonly imageBytes: number;

@@ -17,7 +17,7 @@ const QUOTE = 0x22;
 const START_BYTES = 2048;
 /** Bounds what is shown of a large text whose count is low because of files inside it. */
 const BYTES_PER_TOKEN_MAX = 8;
-/** Share of the room for each end by estimate: above half, because the estimate is rough. */
+/** Share of the space for each end by estimate: above half, because the estimate is rough. */
 const END_SHARE_MAX = 0.52;
 
 /** Counted tokens of a text, and those to show. */

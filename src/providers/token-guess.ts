@@ -1,5 +1,5 @@
 /**
- * Token estimate by character classes, fitted to o200k_base. This room has no tokenizer.
+ * Token estimate by character classes, fitted to o200k_base. This module has no tokenizer.
  * Signed thinking depends on it: a change makes stored signatures invalid.
  */
 

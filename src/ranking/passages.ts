@@ -57,7 +57,7 @@ interface Passage {
   readonly tokens: number;
 }
 
-/** Throws ApiError invalid_request for a question without words, or a budget without room. */
+/** Throws ApiError invalid_request for a question without words, or a budget that is too small. */
 export function recallAnswer(search: Search, budget: Budget): string {
   const { question, range, withMatches, meaning } = search;
   if (question === null) return overviewAnswer(search, budget);

@@ -6,9 +6,9 @@ export const SUMMARY_PREFIX = 'Summary of the conversation so far: ';
 const BACKGROUND = '(background, not a request)\n';
 /** Counted tokens of a summary's message without its text. */
 export const HEADING_TOKENS = 20;
-/** A smaller summary has no room for BACKGROUND. */
+/** A smaller summary has no space for BACKGROUND. */
 const FULL_HEADING_TOKENS_MIN = 2 * HEADING_TOKENS;
-/** Share of its room that a summary is asked to fill. Summaries are denser than the measured text. */
+/** Share of its space that a summary is asked to fill. Summaries are denser than the measured text. */
 const ASKED_SHARE = 0.65;
 /** Scripts that put no spaces between words. */
 export const UNSPACED =

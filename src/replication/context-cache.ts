@@ -41,7 +41,7 @@ export class CachedContext {
   unread: Map<RowKey, Uint8Array> | null = null;
   unreadBytes = 0;
   ids: MessageIds | null = null;
-  /** Rendered messages of the context (RenderCache in the service room). */
+  /** Rendered messages of the context (RenderCache in the service module). */
   rendered: { readonly size: number } | null = null;
 
   filter(table: FilteredTable): KeyFilter {

@@ -113,7 +113,7 @@ class BloomFilter {
   readonly #words: Uint32Array;
   #count = 0;
 
-  /** It has room for as many again. */
+  /** It has space for as many again. */
   constructor(hashes: readonly number[]) {
     const words = Math.ceil((2 * hashes.length) / KEYS_PER_WORD);
     this.#words = new Uint32Array(Math.max(WORDS_MIN, words));

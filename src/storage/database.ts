@@ -1,4 +1,4 @@
-/** LevelDB as this room uses it: how it is opened, corruption as a value, and reads in batches. */
+/** LevelDB as this module uses it: how it is opened, corruption as a value, and reads in batches. */
 import { readdir, rm, stat, truncate } from 'node:fs/promises';
 import { extname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,5 +1,5 @@
 /**
- * Holds writes back until the disk has room for the compaction that they cause.
+ * Holds writes back until the disk has space for the compaction that they cause.
  *
  * LevelDB copies its upper levels in one step, and never asks for the free space. It also lets
  * level 1 grow for as long as a range is compacted. So a batch waits while these levels exceed

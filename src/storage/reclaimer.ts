@@ -4,7 +4,7 @@
  * that have left it, its garbage, and a sweep compacts the whole database once that is worth it:
  *
  *   disk                      garbage that starts a sweep    bytes kept for each byte freed
- *   has room                  half of the data               1
+ *   has space                 half of the data               1
  *   is short (disk-space.ts)  an eighth                      7
  *   nearly refuses appends    a thirty-second                31
  *
@@ -102,7 +102,7 @@ export class Reclaimer {
       if (!this.#isDue()) continue;
       this.#isSweeping = true;
       try {
-        // Logs first: they are mostly garbage, so they make room for the rest.
+        // Logs first: they are mostly garbage, so they make space for the rest.
         const isDone = (await this.#sweep(Space.log)) && (await this.#sweep(Space.state));
         if (isDone) this.#fullDiskSweepAt = performance.now() + FULL_DISK_SWEEP_MS;
         if (isDone) await disk.restoreBallast();

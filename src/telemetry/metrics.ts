@@ -147,7 +147,7 @@ function createRefusalCounter(registry: Registry): (reason: PeerRefusal) => void
 
 type Counts<Name extends string> = Readonly<Record<Name, number>>;
 
-/** State of a node's parts at a scrape. The rooms that own these come after telemetry, so only their shapes are named. */
+/** State of a node's parts at a scrape. The modules that own these come after telemetry, so only their shapes are named. */
 interface NodeState {
   readonly host: Pick<RaftHost, 'groups' | 'status' | 'stats'>;
   readonly cluster: Counts<'members' | 'peersUp' | 'snapshotsSent'>;

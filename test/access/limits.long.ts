@@ -169,7 +169,7 @@ test('a body that is too large, and a Content-Length on a GET, cost nothing', as
   assert.equal((await read(ACME)).statusCode, 200);
 });
 
-test('a GET with a Content-Length takes no room from uploads', async (t) => {
+test('a GET with a Content-Length takes no space from uploads', async (t) => {
   const { append, open, store } = await start(t);
   store.slices = endless;
   const headers = { ...ACME, accept, 'content-length': '40000000' };

@@ -165,7 +165,7 @@ describe('a tool loop over its budget', { concurrency: true }, () => {
     await assertStored(options.id, 'q1 a1');
   });
 
-  test('writes the answer once if there is room', async () => {
+  test('writes the answer once if there is space', async () => {
     await answered({ ...loop('loop-room'), settings: { budget: 32_000 } });
     assert.equal((await client.context('loop-room').info()).version, 2);
   });

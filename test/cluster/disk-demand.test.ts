@@ -31,7 +31,7 @@ function demandOf(excess: Record<string, number>, replicas: Replicas = {}) {
   });
 }
 
-test('disks with room ask for nothing', () => {
+test('disks with space ask for nothing', () => {
   assert.deepEqual(demandOf({ a: 0, c: 0 }), { groups: [], bytes: 0 });
 });
 

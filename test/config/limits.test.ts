@@ -58,7 +58,7 @@ function answers(length: number, raw: object = { once() {} }): Call {
     held.hold({ id: client(), raw: { socket: {} } } as never, { raw } as never, make);
 }
 
-/** Running and waiting calls together; of bodies and answers, those that get room in time. */
+/** Running and waiting calls together; of bodies and answers, those that get capacity in time. */
 const ADMITTED: [start: () => Call, ofOneClient: number, ofAll: number][] = [
   [() => listings(), 1 + 64, 16 + 128],
   [() => searches(), 1 + 16, 2 + 64],

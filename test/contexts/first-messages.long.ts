@@ -95,7 +95,7 @@ for (const [name, change] of Object.entries(POLICIES)) {
       assert.deepEqual([opening(rows, 700), opening(rows, 400)], ['1,2,3', '1,3']);
     });
 
-    it('they give way to a question that needs the room, and are back after it', () => {
+    it('they give way to a question that needs the space, and are back after it', () => {
       const rows = talk(context([user(150), user(20)], change));
       rows.run(append([answer(10), user(900)]));
       assert.doesNotMatch(sent(rows), /^1,2,/);

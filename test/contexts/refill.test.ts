@@ -1,4 +1,4 @@
-/** Refills: messages that cuts took return when the settings leave room. */
+/** Refills: messages that cuts took return when the settings leave space. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import {
@@ -75,7 +75,7 @@ it('takes back the newest up to the target if not all fit', () => {
   assert.equal(after(limited, { policy: policy({ limit: 28 }) }), `1,${seqs(24, 42)}`);
 });
 
-it('follows every setting that leaves room', () => {
+it('follows every setting that leaves space', () => {
   const low = { tokenBudget: 200, triggerRatio: 0.4, policy: policy({ targetRatio: 0.1 }) };
   const changes: Partial<ContextConfig>[] = [
     { triggerRatio: 1 },
@@ -130,7 +130,7 @@ it('brings back parts that skip_parts took', () => {
   assert.equal(after(rows, { tokenBudget: 1000 }), seqs(1, 6));
 });
 
-it('follows a calibration that leaves room for a quarter more', () => {
+it('follows a calibration that leaves space for a quarter more', () => {
   for (const [fixed, count] of [
     [139, 0],
     [140, 1],

@@ -11,7 +11,7 @@ test('the client that holds the most loses its oldest body', () => {
   assert.deepEqual(dropped, ['b1', 'b2']);
 });
 
-test('a body that is being sent stays, and a further one finds no room until it ends', () => {
+test('a body that is being sent stays, and a further one finds no space until it ends', () => {
   const bodies = new WaitingBodies(1);
   const unsent = { client: 'a', bytes: 1, drop: null };
   const first = {};

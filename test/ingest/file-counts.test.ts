@@ -205,7 +205,7 @@ const SCREENSHOTS: Record<string, readonly [file: object, result: (file: object)
 };
 
 for (const [name, [file, result]] of Object.entries(SCREENSHOTS)) {
-  test(`a shortened result keeps its screenshot if there is room: ${name}`, () => {
+  test(`a shortened result keeps its screenshot if there is space: ${name}`, () => {
     const message = stored(result(file));
     const shown = (tokensMax: number, { isLegacy = false, isMasked = false } = {}): string => {
       const shrunk = shrunkResults(message, tokensMax, () => isMasked);

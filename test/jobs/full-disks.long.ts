@@ -10,7 +10,7 @@ import { call, until, type NodeProcess } from '../support/processes.ts';
 import { MIB, startSite } from './small-volumes.ts';
 
 /**
- * LevelDB may begin a compaction of 25 MiB before a node has measured its disk. With less room
+ * LevelDB may begin a compaction of 25 MiB before a node has measured its disk. With less space
  * below the hard limit, that compaction would end the process.
  */
 const HARD_MIB = 28;
@@ -64,7 +64,7 @@ test('full disks free themselves', async (t) => {
     await postgres.stop('fast');
     await Promise.all(disks.map((disk, i) => fillUntilHalted(cluster.node(i), disk)));
     await postgres.run();
-    // The others may get enough room from the garbage that they still have.
+    // The others may get enough space from the garbage that they still have.
     await until('the third node to resume', async () =>
       (await cluster.node(2).log()).includes('the archive can take conversations'),
     );

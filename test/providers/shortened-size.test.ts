@@ -39,13 +39,13 @@ const ENDS = {
 };
 
 for (const [name, ends] of Object.entries(ENDS)) {
-  test(`head and tail exceed their room by a tenth at most: ${name}`, () => {
+  test(`head and tail exceed their space by a tenth at most: ${name}`, () => {
     const tokens = count(shorten(ends + PROSE + ends));
     assert.ok(tokens <= ROOM * 1.1 && tokens > ROOM * 0.6, `${tokens} tokens`);
   });
 }
 
-test('prose fills its room', () => {
+test('prose fills its space', () => {
   const russian = lines(() => 'Сервер проверяет права и записывает сообщение в журнал.');
   for (const text of [PROSE, russian, ENDS.markdown]) {
     const tokens = count(shorten(text));

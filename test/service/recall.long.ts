@@ -427,7 +427,7 @@ describe('large texts', () => {
 describe('the budget', () => {
   const MIXED = [`${'航空券😀'.repeat(400)} gate ${'😀'.repeat(900)}`, 'The "gate".\n', prose(900)];
 
-  test('holds for the whole JSON, is used, and always has room for the best match', async () => {
+  test('holds for the whole JSON, is used, and always has space for the best match', async () => {
     const user = userWith(...Array.from({ length: 30 }, () => MIXED));
     for (const budgetTokens of [120, 200, 500, 2000, 5000]) {
       const answer = await user.recall('gate', { budgetTokens });
@@ -444,7 +444,7 @@ describe('the budget', () => {
     assert.match(textsOf(answer).join(), /^….*gate.*…$/);
   });
 
-  test('is refused if it has no room for a passage', async () => {
+  test('is refused if it has no space for a passage', async () => {
     const small = userWith(MIXED).recall('gate', { budgetTokens: 50 });
     await assert.rejects(small, { fields: { path: 'budget_tokens' } });
   });

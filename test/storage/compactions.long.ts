@@ -65,7 +65,7 @@ async function open(t: TestContext, writeBufferSize: number, totalBytes = LARGE_
   return { volume, statfs, db, disk, throttle, write, assertBounded, assertHeldUntilFreed };
 }
 
-test('a disk with room holds no write, and is measured once for each mebibyte', async (t) => {
+test('a disk with space holds no write, and is measured once for each mebibyte', async (t) => {
   const { statfs, throttle, write } = await open(t, 12 * MIB);
   await write(30);
   statfs.mock.resetCalls();

@@ -71,7 +71,7 @@ for (const isErasing of [false, true]) {
   });
 }
 
-test('the store halts if another program takes the room for its next compaction', async (t) => {
+test('the store halts if another program takes the space for its next compaction', async (t) => {
   const { disk, storage, writeMebibyte, leaveFree, erase, writeUntil } = await openVolume(t);
   await writeUntil(() => storage.stats().level0Files === 3, false);
   await leaveFree(150 * MIB);
@@ -79,6 +79,6 @@ test('the store halts if another program takes the room for its next compaction'
   assert.equal(storage.spaceState, 'hard');
   await writeMebibyte();
   await disk.free();
-  await until('the store to have room', () => storage.hasRoom);
+  await until('the store to have space', () => storage.hasRoom);
   assert.deepEqual(await erase(), [3]);
 });

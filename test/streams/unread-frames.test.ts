@@ -19,7 +19,7 @@ import { listen } from '../support/ports.ts';
 const MiB = 1024 * 1024;
 /** More than the kernel buffers for a reader that has stopped. */
 const LARGE = 8 * MiB;
-/** Has room for four large frames. */
+/** Has space for four large frames. */
 const BOUND = 4.5 * LARGE;
 
 const pair = await (await Authority.create(newDirectory(), 'authority')).issue('node');
@@ -162,7 +162,7 @@ test('a pong and a close frame wait for the end of a large frame', async (t) => 
   const reader = await open();
   const { sink, client } = reader;
   assert.ok(client instanceof WebSocket);
-  // Leaves the socket within a frame, and the queue with room for a pong.
+  // Leaves the socket within a frame, and the queue with space for a pong.
   const bytes = 200_000;
   let frames = 0;
   for (; sink.bufferedBytes === 0; frames++) sink.write(frame(bytes));

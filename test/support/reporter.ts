@@ -1,5 +1,5 @@
 /**
- * Test reporter: a line per file with its duration, the slowest files, and coverage by room where it is measured. A failure is printed at
+ * Test reporter: a line per file with its duration, the slowest files, and coverage by module where it is measured. A failure is printed at
  * once, as the run may be cut off, and again at the end with the output of its file. A skipped test fails the run.
  */
 import { relative, resolve } from 'node:path';
@@ -86,14 +86,14 @@ function described({ file = '', line = 1, name, details }: Failure): string {
 
 function* coverageTable({ files, workingDirectory }: Coverage): Generator<string> {
   const row = (name: string, cells: readonly string[]): string => `${name.padEnd(16)}${cells.map((cell) => cell.padStart(11)).join('')}\n`;
-  const rooms = Map.groupBy(files, ({ path }) => /^(src\/)?[^/]+(?=\/)/.exec(relative(workingDirectory, path))?.[0] ?? '');
-  yield `\nCoverage by the files above and the nodes that they stop by SIGTERM, without other tests:\n${row('room', ['lines', 'branches', 'functions'])}`;
-  for (const [room, members] of [...rooms, ['all', files] as const]) {
+  const modules = Map.groupBy(files, ({ path }) => /^(src\/)?[^/]+(?=\/)/.exec(relative(workingDirectory, path))?.[0] ?? '');
+  yield `\nCoverage by the files above and the nodes that they stop by SIGTERM, without other tests:\n${row('module', ['lines', 'branches', 'functions'])}`;
+  for (const [module, members] of [...modules, ['all', files] as const]) {
     const shares = (['Line', 'Branch', 'Function'] as const).map((kind) => {
       const sum = (part: 'covered' | 'total'): number => members.reduce((count, file) => count + file[`${part}${kind}Count`], 0);
       return sum('total') === 0 ? '-' : `${((100 * sum('covered')) / sum('total')).toFixed(1)} %`;
     });
-    yield row(room, shares);
+    yield row(module, shares);
   }
 }
 

@@ -23,7 +23,7 @@ function importsOf(text: string): string[] {
   return [...text.matchAll(/^\s*(?:import|export)\b[^;]*?\bfrom\s+'([^']+)'/gms), ...text.matchAll(/\bimport\(\s*'([^']+)'\s*\)/g)].map((match) => match[1] ?? '');
 }
 
-/** Top of the house an import leads to: `raft`, `src/http`, `src/service/store.ts`, or a package name. */
+/** The module that an import leads to: `raft`, `src/http`, `src/service/store.ts`, or a package name. */
 function target(path: string, specifier: string): string {
   if (!specifier.startsWith('.')) return specifier;
   const full = normalize(join(dirname(path), specifier));
@@ -31,12 +31,12 @@ function target(path: string, specifier: string): string {
   return first === 'src' ? `src/${second}` : first;
 }
 
-/** Folders in the order of docs/ARCHITECTURE.md. Each imports only those before it. */
+/** Modules in the order of docs/ARCHITECTURE.md. Each imports only those before it. */
 const ORDER = [
   'raft', 'src/base', 'src/messages', 'src/contexts/records', 'src/contexts/window', 'src/contexts/commands', 'src/contexts', 'archiver', 'src/ingest', 'src/providers', 'src/config', 'src/telemetry',
   'src/storage', 'src/transport', 'src/replication', 'src/cluster', 'src/access', 'src/queries', 'src/prices', 'src/ranking', 'src/reads', 'src/catalog', 'src/search', 'src/service', 'src/streams', 'src/jobs', 'src/models', 'src/gateway', 'src/http', 'src/admin', 'src',
 ];
-/** Folders without an index.ts: a thread or the command line loads only the files that it needs. */
+/** Modules without an index.ts: a thread or the command line loads only the files that it needs. */
 const LEAVES = ['raft', 'src/base', 'src/messages', 'src/config', 'src/telemetry'];
 const folderOf = (path: string): string => ORDER.find((folder) => path.startsWith(`${folder}/`)) ?? path;
 
@@ -72,22 +72,22 @@ describe('imports run one way', () => {
     assert.deepEqual(loose.sort(), ['src/lifecycle.ts', 'src/main.ts', 'src/node.ts']);
   });
 
-  test('no import runs upwards, and a room is entered through its index.ts', async () => {
+  test('no import runs upwards, and a module is entered through its index.ts', async () => {
     for (const { path, text } of await sources('src', 'raft', 'archiver')) {
       const from = folderOf(path);
       for (const specifier of importsOf(text).filter((one) => one.startsWith('.'))) {
         const to = normalize(join(dirname(path), specifier));
-        const room = folderOf(to);
-        if (room === from || to === 'package.json') continue;
-        assert.ok(ORDER.slice(0, ORDER.indexOf(from)).includes(room), `${path} imports ${to}, but folders import in this order: ${ORDER.join(', ')}`);
-        if (LEAVES.includes(room) || from.startsWith('src/contexts')) continue;
+        const module = folderOf(to);
+        if (module === from || to === 'package.json') continue;
+        assert.ok(ORDER.slice(0, ORDER.indexOf(from)).includes(module), `${path} imports ${to}, but modules import in this order: ${ORDER.join(', ')}`);
+        if (LEAVES.includes(module) || from.startsWith('src/contexts')) continue;
         const entry = from === 'archiver' ? 'src/contexts/records' : target(path, specifier);
         assert.equal(to, `${entry}/index.ts`, `${path} imports ${to} instead of ${entry}/index.ts`);
       }
     }
   });
 
-  test('rooms do not import what they must not know', async () => {
+  test('modules do not import what they must not know', async () => {
     for (const [folder, { of, why }] of Object.entries(UNAWARE)) {
       for (const { path, text } of await sources(folder)) {
         for (const specifier of importsOf(text)) {
@@ -128,7 +128,7 @@ describe('imports run one way', () => {
     }
   });
 
-  test('cli/ imports the client, and of the server only pure rooms', async () => {
+  test('cli/ imports the client, and of the server only pure modules', async () => {
     for (const { path, text } of await sources('cli/src')) {
       for (const specifier of importsOf(text).filter((one) => one.startsWith('.'))) {
         const to = normalize(join(dirname(path), specifier));

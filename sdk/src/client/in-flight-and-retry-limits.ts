@@ -8,7 +8,7 @@ const OPEN_MAX = 256;
 const CROWDED = (OPEN_MAX - PLACES) / 2;
 /** A request that waits for a model, a leader or a lost machine must not keep the others out. */
 const LEASE_MS = 1000;
-/** The lease once a later request has succeeded quickly, which shows that the nodes have room. */
+/** The lease once a later request has succeeded quickly, which shows that the nodes have capacity. */
 const LEASE_MS_MIN = 250;
 /** The number of a place that has bypassed the queue. */
 export const UNLEASED = 0;

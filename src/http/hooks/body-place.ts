@@ -44,7 +44,7 @@ export class BodyPlace {
     leaveLarger?.();
   }
 
-  /** Moves the body to those that wait for a model, if they leave room. */
+  /** Moves the body to those that wait for a model, if they leave space. */
   wait(body: WaitingBody): void {
     const { waiting, client } = this.#room;
     if (body.bytes <= SMALL_BYTES || this.#answer.closed) this.release();

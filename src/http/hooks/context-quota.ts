@@ -1,6 +1,6 @@
 /**
  * Bounds the contexts of one tenant. A count reads all groups, so each one admits a share of the
- * room that is left, and close to the limit a single context. Nodes that create contexts at the
+ * capacity that is left, and close to the limit a single context. Nodes that create contexts at the
  * same moment can together exceed the limit by these.
  */
 import type { Consistency } from '../../queries/index.ts';
@@ -57,7 +57,7 @@ export class ContextQuota {
     return free;
   }
 
-  /** Resolves to whether there is room. */
+  /** Resolves to whether the tenant is below its limit. */
   async #count(): Promise<boolean> {
     const { tenants, tenant, max } = this.#options;
     this.#share = 0;

@@ -1,6 +1,6 @@
 /**
  * Unpacks the compressed bodies of calls for a model. Their size is unknown, so each attempt first
- * takes room for a multiple of the last, and stops when that is full.
+ * reserves a multiple of the last attempt's space, and stops when that space is full.
  */
 import { promisify } from 'node:util';
 import zlib from 'node:zlib';

@@ -19,7 +19,7 @@ export class WaitingBodies {
     this.#bytesMax = bytesMax;
   }
 
-  /** Counts a call's body as it is now. False for a new one if bodies that are being sent leave no room. */
+  /** Counts a call's body as it is now. False for a new one if bodies that are being sent leave no space. */
   keep(call: object, entry: Entry): boolean {
     const wasKept = this.delete(call);
     this.#entries.set(call, entry);

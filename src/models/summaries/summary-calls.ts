@@ -192,7 +192,7 @@ export function summaryTokensOf({ messages }: Piece): number {
 
 /**
  * `input`: the counted tokens of the prompt. `summary`: as the model reads it.
- * `fill`: its size as a share of the answer's room.
+ * `fill`: its size as a share of the answer's space.
  */
 function requestOf(task: Task, lastFault: Fault | null) {
   const { piece, density } = task;

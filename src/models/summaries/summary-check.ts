@@ -6,7 +6,7 @@ import { headOf, UNSPACED } from '../../reads/index.ts';
 
 /** Share of the last summary's terms that the next one must have. A rewording keeps far more. */
 const KEPT_MIN = 0.5;
-/** From this share of its room on, a summary may have to shed detail, and must keep only so much. */
+/** From this share of its space on, a summary may have to shed detail, and must keep only so much. */
 const [FULL_FROM, KEPT_MIN_WHEN_FULL] = [0.5, 0.25];
 /** A text that sheds detail is not much shorter than the last one. */
 const LENGTH_MIN_WHEN_FULL = 0.4;
@@ -25,7 +25,7 @@ const EXCERPT_CHARS_MAX = 160;
 const EXCERPTS_MAX = 4000;
 const EXCERPTS_HEADING = 'Excerpts of later messages:';
 
-/** `fill`: the size of `last` as a share of the room that `next` had. */
+/** `fill`: the size of `last` as a share of the space that `next` had. */
 export function losesMuch(last: string, next: string, fill: number): boolean {
   const known = termsOf(last);
   const weight = weightOf(known);

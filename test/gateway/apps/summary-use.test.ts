@@ -136,13 +136,13 @@ const longQuestion = (words: number) => (question: string) => [
   user(`${'oak '.repeat(words)}${question}`),
 ];
 
-test('an earlier question gives its room to the summary', async (t) => {
+test('an earlier question gives its space to the summary', async (t) => {
   t.after(() => (gist = 'The gist.'));
   gist += ' oak'.repeat(200);
   assert.equal((await play('roomy', { ask: longQuestion(600) })).sent, 9);
 });
 
-test('a paused turn is resumed with the summary that its window had no room for', async (t) => {
+test('a paused turn is resumed with the summary that its window had no space for', async (t) => {
   t.after(() => (gist = 'The gist.'));
   gist += ' oak'.repeat(200);
   const headers = { 'fastpaca-budget': '1500', 'fastpaca-policy': 'summary' };
@@ -172,15 +172,15 @@ test('not even a first summary is written beside questions that fill the budget'
   assert.equal(summariesPaid, paidBefore);
 });
 
-test('summaries go on once the questions leave room for them', async () => {
+test('summaries go on once the questions leave space for them', async () => {
   const ask = (question: string, n: number) => longQuestion(n < 10 ? 1500 : 200)(question);
   const { sent, paid } = await play('eased', { ask });
-  // The first summary is written during the first turn that has room.
+  // The first summary is written during the first turn that has space.
   assert.equal(sent, 8);
   assert.ok(paid > 0);
 });
 
-test("summaries wait while the window at a context's URL has no room for them", async (t) => {
+test("summaries wait while the window at a context's URL has no space for them", async (t) => {
   t.after(() => (gist = 'The gist.'));
   gist += ' oak'.repeat(200);
   const id = 'narrow';

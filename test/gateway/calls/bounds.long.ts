@@ -59,7 +59,7 @@ test('without a reader, chunks are written together, and a silent call is renewe
   assert.deepEqual(await stored('slow'), ['Q', 'abc']);
 });
 
-test('calls that wait for their model take bounded memory, and no room for bodies', async () => {
+test('calls that wait for their model take bounded memory, and no space for bodies', async () => {
   // It keeps 32 of the largest bodies.
   const limit = '500000';
   const small = await startGateway({

@@ -209,7 +209,7 @@ test('in a named context, a turn with store: false is kept', async () => {
   assert.deepEqual(await stored('named'), ['1', 'A', '2', 'B']);
 });
 
-test('a turn that is not kept gets the window that its own input leaves room for', async () => {
+test('a turn that is not kept gets the window that its own input leaves space for', async () => {
   const { responses } = client(null, { defaultHeaders: { 'fastpaca-budget': '1000' } });
   const words = (name: string, count: number) => `${name} ${'word '.repeat(count)}`;
   let { id } = await responses.create({ model: 'gpt-4o', input: 'First' });

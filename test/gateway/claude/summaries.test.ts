@@ -78,7 +78,7 @@ test('a summary is written through Messages, and billed with its cache counts', 
   assert.deepEqual([call.input_tokens, call.usd], [6100, 0.00075]);
 });
 
-test('thinking that takes all the room gets more, and a long prompt is shortened', async (t) => {
+test('thinking that takes all the space gets more, and a long prompt is shortened', async (t) => {
   const { anthropic } = await startJob(t);
   anthropic.next.push(
     (seen) => answer(seen, [THINKING, text('A frag')], 'max_tokens'),

@@ -64,7 +64,7 @@ table(
     [{ max_tokens: 0 }, null],
   ],
 );
-test('tools and instructions take room beside the window', () => {
+test('tools and instructions take space beside the window', () => {
   assert.equal(responses.roomOf({ tools: 'abc', instructions: 'de' }).fixedChars, 12);
   assert.deepEqual(messages.roomOf({ tools: 'abc', max_tokens: 5 }), {
     answerTokens: 5,
@@ -149,7 +149,7 @@ table(
   ],
 );
 table(
-  'an empty answer is none only if it was refused or had no room',
+  'an empty answer is none only if it was refused or had no space',
   (given) => (chat.answerOf(given) ?? messages.answerOf(given)) !== null,
   [
     [{ choices: [{ message: { content: null }, finish_reason: 'content_filter' }] }, false],
@@ -327,7 +327,7 @@ test("an item is bound to the reasoning before it only until the user's next mes
   );
 });
 
-test('deferred tools take no room, also within a namespace', () => {
+test('deferred tools take no space, also within a namespace', () => {
   const deferred = { name: 'b', defer_loading: true };
   const toolsWith = (...more: object[]) => [...more, { type: 'namespace', tools: [{}, ...more] }];
   for (const { roomOf } of [chat, responses, messages])

@@ -14,7 +14,7 @@ const PACKERS = {
 };
 const LIMIT = 200_000;
 const env = { FASTPACA_MAX_BODY_BYTES: `${LIMIT}`, FASTPACA_MAX_MESSAGE_BYTES: `${LIMIT}` };
-/** A client has room for four of the largest bodies there. */
+/** A client has space for four of the largest bodies there. */
 const small = await startGateway({ env });
 const PATHS = ['apps/a/chat/completions', 'contexts/c/chat/completions', 'embeddings'];
 
@@ -55,7 +55,7 @@ test('the limit holds for the unpacked size, and a broken body reaches no model'
   assert.equal(await post(url, requestOf(0), 'compress'), 415);
 });
 
-test('more calls wait for the model than the node has room to read or to keep', async () => {
+test('more calls wait for the model than the node has capacity to read or to keep', async () => {
   for (const path of PATHS) {
     const held = Array.from(
       { length: 40 },
@@ -71,7 +71,7 @@ test('more calls wait for the model than the node has room to read or to keep', 
   }
 });
 
-test('calls that wait for the answer before them leave their room to others', async () => {
+test('calls that wait for the answer before them leave their space to others', async () => {
   const url = `${small.url}/v1/contexts/busy/chat/completions`;
   const body = JSON.stringify({ model: 'gpt-4o', messages: [user('Q')] }).replace(
     ']',

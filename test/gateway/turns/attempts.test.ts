@@ -182,7 +182,7 @@ test("a key's rate shortens the call, and is not noted as the model's size", asy
   assert.deepEqual([(await sizes.of(M)).source, prompt.facts().tooLongAt], ['listed', undefined]);
 });
 
-test('a refusal without a size teaches the tokens that were then taken, with the room for the answer', async () => {
+test('a refusal without a size teaches the tokens that were then taken, with the space for the answer', async () => {
   for (const [read, size] of [
     [3000, 3500],
     [0, 2900],

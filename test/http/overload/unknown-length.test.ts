@@ -8,7 +8,7 @@ import { listening, type Wire } from '../../support/http-wire.ts';
 import { until } from '../../support/mesh.ts';
 
 const KIB = 1024;
-/** Bodies have room for 8 MiB, and 2 MiB more while they arrive. One client gets half of each. */
+/** Bodies have space for 8 MiB, and 2 MiB more while they arrive. One client gets half of each. */
 const LIMITS = { FASTPACA_MAX_BODY_BYTES: `${1024 * KIB}`, FASTPACA_REQUEST_TIMEOUT_MS: '200' };
 const head = (length: string) =>
   `POST /v1/contexts/c/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n${length}\r\n\r\n`;
@@ -18,7 +18,7 @@ const chunk = (text: string) => `${text.length.toString(16)}\r\n${text}\r\n`;
 const body = (bytes: number) => '{"message":{"role":"user","parts":[]}}'.padEnd(bytes);
 const upload = (wire: Wire, bytes: number) => wire.send(CHUNKED + chunk(body(bytes)) + END);
 
-/** Takes the client's whole room for large bodies, and returns once the node has seen that. */
+/** Takes the client's whole space for large bodies, and returns once the node has seen that. */
 async function takeAllRoom(open: () => Promise<Wire>): Promise<Wire[]> {
   const stalled = [await open(), await open(), await open(), await open()];
   for (const wire of stalled) wire.send(head(`Content-Length: ${1024 * KIB}`));
@@ -27,7 +27,7 @@ async function takeAllRoom(open: () => Promise<Wire>): Promise<Wire[]> {
   return stalled;
 }
 
-test('small ones need no room, however many arrive at once', async (t) => {
+test('small ones need no space, however many arrive at once', async (t) => {
   const { open } = await listening(t, LIMITS);
   await takeAllRoom(open);
   const wires = await Promise.all(Array.from({ length: 100 }, () => open()));
@@ -45,7 +45,7 @@ test('stalled ones take only their bytes, so a large body passes them', async (t
   assert.deepEqual(new Set(statuses.flat()), new Set([201]));
 });
 
-test('a large one waits for room as one with a length does, and is refused without it', async (t) => {
+test('a large one waits for space as one with a length does, and is refused without it', async (t) => {
   const { open, store } = await listening(t, LIMITS);
   const stalled = await takeAllRoom(open);
   const refused = upload(await open(), 100 * KIB);
@@ -57,7 +57,7 @@ test('a large one waits for room as one with a length does, and is refused witho
   assert.equal(store.calls.filter(({ verb }) => verb === 'append').length, 2);
 });
 
-test('all finish although together they exceed the room', async (t) => {
+test('all finish although together they exceed the capacity', async (t) => {
   const { open } = await listening(t, { ...LIMITS, FASTPACA_REQUEST_TIMEOUT_MS: '20000' });
   const wires = await Promise.all(Array.from({ length: 30 }, () => open()));
   for (const wire of wires) wire.send(CHUNKED + chunk(body(500 * KIB)));
@@ -74,7 +74,7 @@ test('those that break off, or exceed the limit, give their memory back', async 
     await broken.closed();
     assert.deepEqual(await upload(await open(), 1025 * KIB).answers(1), [413]);
   }
-  // If they had kept any, these would wait for the largest size, and leave no room for the last.
+  // If they had kept any, these would wait for the largest size, and leave no space for the last.
   const stalled = await Promise.all(Array.from({ length: 8 }, () => open()));
   for (const wire of stalled) wire.send(CHUNKED + chunk(body(100 * KIB)));
   assert.deepEqual(await upload(await open(), 1000 * KIB).answers(1), [201]);

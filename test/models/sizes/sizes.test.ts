@@ -108,7 +108,7 @@ test('a request far below the refused one shows no size', async () => {
   assert.equal(await sizeAfter(), '128000 default');
 });
 
-test('the room for an answer is part of a size', async () => {
+test('the space for an answer is part of a size', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.refused(M, { taken: 1600, sent: 2400 }, 30_000);
   assert.equal(await sizeAfter(), '31600 learnt');
@@ -169,7 +169,7 @@ const LESSONS: [name: string, listed: number | null, steps: Step[], size: string
   ['two such refusals', null, [took(4500), refused(2000, 3000), refused(2100, 3000)], '2100 learnt'],
   ['one refusal below a call of the learnt size', null, [stated(4000), took(3500), refused(2000, 3000)], '4000 learnt'],
   ['a smaller call between two refusals', 6000, [refused(2000, 3000), took(2999), refused(2000, 3000)], '2999 learnt'],
-  ['a refusal that the room for the answer explains', 6000, [refused(2000, 3000, 500)], '2500 learnt'],
+  ['a refusal that the space for the answer explains', 6000, [refused(2000, 3000, 500)], '2500 learnt'],
   ['a refusal of a tiny request', null, [refused(511, 600)], '128000 default'],
   ['a refusal after the model has shrunk', null, [took(9000), stated(4000), refused(3000, 4200, 100)], '4100 learnt'],
   ['the same truncated request twice', null, [truncated(2000, 6000), truncated(2000, 6000)], '128000 default'],

@@ -47,7 +47,7 @@ for (const [language, [last, reworded, refusal]] of Object.entries(TEXTS)) {
   });
 }
 
-test('only a full summary may give most of its room to new facts', () => {
+test('only a full summary may give most of its space to new facts', () => {
   const orders = (from: number, count = 30) =>
     Array.from({ length: count }, (_, i) => `Order A-${from + i}.`).join(' ');
   assert.equal(losesMuch(orders(100), orders(120), 0.9), false);
@@ -98,7 +98,7 @@ test('a summary must keep half of its terms, of which identifiers weigh most', (
   for (const [last, next, loses] of rows) assert.equal(losesMuch(last, next, 0), loses, last);
 });
 
-test('excerpts add only what is new, in its order and within their room', () => {
+test('excerpts add only what is new, in its order and within their space', () => {
   const transcript = 'user: Known fact. Nice weather today. Code 42. Code 42.';
   assert.equal(
     withExcerpts('Known fact.', transcript, 500),

@@ -304,7 +304,7 @@ test('a model that always refuses loses no fact, and shows in the state until it
   await until('the recovery', () => state().state === 'ok');
 });
 
-test('a full summary makes room for excerpts after four answers that lose it', async (t) => {
+test('a full summary makes space for excerpts after four answers that lose it', async (t) => {
   const { requests } = await startJob(t, (request) =>
     said(hasSummary(request) ? SORRY : `${factsIn(request).join(' ')}${' so'.repeat(290)}`),
   );

@@ -163,7 +163,7 @@ test('a prompt counts as shortened only if a plausible count is far below both i
   }
 });
 
-test('an answer that was cut off gets more room if the model thought, else is asked to be shorter', async () => {
+test('an answer that was cut off gets more space if the model thought, else is asked to be shorter', async () => {
   for (const [reasoning_tokens, room, words] of [
     [9, 8592, 247],
     [0, 400, 143],
@@ -204,7 +204,7 @@ test('a lossy answer waits one round, and a cut one none, before the last summar
   assert.deepEqual([lossy.seen.stored, cut.seen.stored], [extended, extended]);
 });
 
-test('excerpts take less than half of a summary, which leaves room for later ones', async () => {
+test('excerpts take less than half of a summary, which leaves space for later ones', async () => {
   const transcript = Array.from({ length: 200 }, (_, i) => `user: Code A-${i}.`).join('\n');
   const { seen, step } = summariser(Array(2).fill(said('Half', 'length')), {
     summary: 'Old.',
@@ -319,7 +319,7 @@ test('a context rests after three summaries that could not be stored', async () 
   assert.equal(seen.requests.length, 3);
 });
 
-test('thoughts that the usage does not count get room too', async () => {
+test('thoughts that the usage does not count get space too', async () => {
   for (const thought of [
     { reasoning_content: 'Hm' },
     { reasoning: 'Hm' },
@@ -530,7 +530,7 @@ test('of two pauses, the one that ends later holds', async (t) => {
   );
 });
 
-test('a context beyond the bound is left to a scan, which waits for room', async (t) => {
+test('a context beyond the bound is left to a scan, which waits for capacity', async (t) => {
   const { world, write, pass, report, scanned } = startJob(t, [], { contexts: 2 });
   for (const context of ['a', 'b', 'c']) write(context);
   await pass(0);

@@ -247,7 +247,7 @@ test('a vote keeps the summary, and a piece that is being written', () => {
   assert.deepEqual(chat.head.window, window);
 });
 
-test('under last_n, a summary stays until a smaller budget has no room for it', () => {
+test('under last_n, a summary stays until a smaller budget has no space for it', () => {
   const chat = new Chat().turns(20).summarise();
   chat.must(put({ policy: policy({}) }));
   assert.match(chat.turns(20).shown(), /^r/);

@@ -34,7 +34,7 @@ test('no refusal costs a user a later turn, or his budget', async (t) => {
       if (turn === 10 + number) await assert.rejects(ask(IMAGE), /image input is not supported/);
       if (turn === 20 + number)
         await assert.rejects(ask(COMPLAINT.repeat(300)), /exceeds the available context size/);
-      // The server may run out of room in the middle of an answer. Its first words are then stored.
+      // The server may run out of space in the middle of an answer. Its first words are then stored.
       const answer = await ask(`Question ${turn}. ${COMPLAINT.repeat(6)}`).catch(String);
       const mayBreakOff = number % 2 === 1;
       if (!mayBreakOff || answer !== BROKEN_OFF) assert.equal(answer, TEXT);

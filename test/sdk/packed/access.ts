@@ -116,7 +116,7 @@ describe('access with the client', { concurrency: true }, () => {
     assert.equal((await users.context('app/1').info()).status, 'active');
   });
 
-  test('a full tenant is not asked again, and has room after its erasure', async () => {
+  test('a full tenant is not asked again, and has capacity after its erasure', async () => {
     let requests = 0;
     const counted: typeof fetch = (...call) => {
       requests++;

@@ -295,7 +295,7 @@ test('a call is quoted with its result and its outcome, and no thoughts are', as
   }
 });
 
-test('thinking is not sent once a step or a calibration has taken room from its passages', async () => {
+test('thinking is not sent once a step or a calibration has taken space from its passages', async () => {
   const dogs = Array.from({ length: 40 }, (_, i) =>
     said('user', `My dog number ${i} is called Rex.`),
   );

@@ -441,7 +441,7 @@ test('a snapshot voids the indexes of its group', async (t) => {
   await assertQueues(replica, replica.now);
 });
 
-test('a build waits for room on the disk, and reports that', async (t) => {
+test('a build waits for space on the disk, and reports that', async (t) => {
   const replica = await filled(t);
   replica.rate = 2;
   await replica.restart();

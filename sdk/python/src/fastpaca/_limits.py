@@ -29,7 +29,7 @@ LONG_WAIT = 1.0
 LEASE = 1.0
 """A request that waits for a model, a leader or a lost machine must not keep the others out."""
 LEASE_MIN = 0.25
-"""The lease once a later request has succeeded quickly, which shows that the nodes have room."""
+"""The lease once a later request has succeeded quickly, which shows that the nodes have capacity."""
 TOKENS_MAX = 32.0
 TOKENS_PER_SECOND = 2
 TOKENS_PER_SUCCESS = 0.2

@@ -403,7 +403,7 @@ class Transport:
             return await read(answer, deadline)
         error = refusal(url, answer.status, answer.headers.get("x-request-id"), await answer.body(deadline))
         seconds = retry_after_of(answer.headers)
-        # Only a purge makes room. A node that is still counting asks for a wait of one second.
+        # Only a purge frees capacity. A node that is still counting asks for a wait of one second.
         if error.details.get("limit") == "contexts" and seconds > 1:
             raise AttemptFailed(error, is_transient=False)
         should_retry = should_retry_of(answer.headers)
