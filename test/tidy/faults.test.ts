@@ -16,13 +16,12 @@ test('each planted fault applies once, and has a short test file', () => {
   }
 });
 
-test('each invariant of docs/ARCHITECTURE.md names a test and the fault that it catches', () => {
-  const page = readFileSync(join(ROOT, 'docs/ARCHITECTURE.md'), 'utf8');
-  const section = page.split('\n## ').find((each) => each.startsWith('Invariants\n')) ?? '';
-  const [, ...rows] = section.split('\n').filter((line) => line.startsWith('| '));
+test('each invariant of docs/reference/invariants.md names a test and the fault that it catches', () => {
+  const page = readFileSync(join(ROOT, 'docs/reference/invariants.md'), 'utf8');
+  const [, ...rows] = page.split('\n').filter((line) => line.startsWith('| '));
   assert.ok(rows.length > 0);
   for (const row of rows) {
-    const named = [...row.matchAll(/\[([^\]]+)\]\(\.\.\/(\S+)\) \(`([a-z-]+)`\)/g)];
+    const named = [...row.matchAll(/\[([^\]]+)\]\(\.\.\/\.\.\/(\S+)\) \(`([a-z-]+)`\)/g)];
     assert.ok(named.length > 0, `no test in: ${row}`);
     for (const [, title, file, name = ''] of named)
       assert.partialDeepStrictEqual(FAULTS[name], { test: title, file });
