@@ -102,6 +102,16 @@ test('the code of the README', async (t) => {
     assert.match(await python('import os'), /sent 5 messages.\nFirst .* "My dog is called Rex."/);
   });
 
+  await t.test('a program that gets only the changed URL has its chat stored', async () => {
+    const change = block('export OPENAI_BASE_URL').replace('http://localhost:4000', node.url);
+    const program = `
+      import OpenAI from "openai";
+      await new OpenAI({ apiKey: "none" }).responses.create({ model: "gpt-5-mini", input: "Hi" });`;
+    await run(`${change}node --input-type=module --eval '${program}'`);
+    const listing = await call(`${node.url}/v1/contexts?metadata.app=support`);
+    assert.equal(JSON.parse(listing.text).contexts.length, 1);
+  });
+
   await t.test('a SIGTERM to npx alone stops the node in order', async () => {
     assert.match(await node.stop(), /"type":"stopped"/);
   });
