@@ -11,7 +11,7 @@ import { stringFrom } from '../../base/json.ts';
 import { pause } from '../../base/pause.ts';
 import { quotedId } from '../../contexts/index.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
-import { contextNotFound } from '../../queries/index.ts';
+import { contextNotFound, type OpenDraft } from '../../queries/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import { receiptOf } from '../end/receipt.ts';
@@ -77,16 +77,13 @@ export async function* findNamed(running: RunningCall, context: string): Finding
   const search = { call, conversation, messages, digests };
 
   const local = mayPlanLocally(running, context) ? await conversation.info('stale') : null;
-  if (local !== null) {
-    const decision = await decide(search, local, local).catch(nullIfRefused);
-    if (decision?.kind === 'turn' && isPlainTurn(decision))
-      yield { ...decision, ifRevision: local.config_revision };
-  }
+  const plain = local && (await plainTurnAt(search, local).catch(nullIfRefused));
+  if (plain !== null) yield plain;
 
   let info = await conversation.info();
   const arrival = await arrivalOf(conversation, { local, info, arrivedAt });
   for (; performance.now() < deadline; info = await conversation.info()) {
-    const decision = await decide(search, info, arrival);
+    const decision = await decide(search, { info, arrival });
     switch (decision.kind) {
       case 'aside':
       case 'replay':
@@ -112,6 +109,17 @@ export async function* findNamed(running: RunningCall, context: string): Finding
 function mayPlanLocally({ parts, call }: RunningCall, context: string): boolean {
   if (call.destination.kind === 'new') return false;
   return parts.store.reads.readsHere(context) && !parts.mayRefuseWrites();
+}
+
+/** The call's turn as planned from the stale `info`; null unless it is a plain turn. */
+async function plainTurnAt(search: Search, info: ContextInfo): Promise<PlannedTurn | null> {
+  // A call that follows its predecessor at once often finds that call's draft still open on a
+  // follower. Reading the log would then be wasted.
+  const drafts = await search.conversation.openDrafts();
+  if (drafts.length > 0) return null;
+  const decision = await decide(search, { info, arrival: info, drafts });
+  if (decision.kind !== 'turn' || !isPlainTurn(decision)) return null;
+  return { ...decision, ifRevision: info.config_revision };
 }
 
 interface FirstReads {
@@ -144,14 +152,18 @@ async function arrivalOf(
   };
 }
 
-/**
- * Chooses the call's next step. It writes nothing, so `info` may be stale. `info` is null if the
- * context does not exist yet.
- */
+interface ContextState {
+  /** Null if the context does not exist yet. */
+  readonly info: ContextInfo | null;
+  readonly arrival: Arrival;
+  /** The open drafts, if the caller has read them already. */
+  readonly drafts?: readonly OpenDraft[];
+}
+
+/** Chooses the call's next step. It writes nothing, so the state may be stale. */
 async function decide(
   { call, conversation, messages, digests }: Search,
-  info: ContextInfo | null,
-  arrival: Arrival,
+  { info, arrival, drafts: known }: ContextState,
 ): Promise<Decision> {
   const { mode, isRetry, previous, isAside } = call;
   assertUsable(call, conversation.context, info);
@@ -171,7 +183,7 @@ async function decide(
   if (isAside === null && mode === 'whole' && isSideRequest(log, request))
     return { kind: 'aside', conversation, info };
 
-  const drafts = info === null ? [] : await conversation.openDrafts();
+  const drafts = known ?? (info === null ? [] : await conversation.openDrafts());
   if (isBusy(drafts, call, info)) return { kind: 'wait' };
 
   const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;

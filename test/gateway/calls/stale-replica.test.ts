@@ -284,6 +284,16 @@ test('a call waits for a draft that the replica lacks', async (t) => {
   await asked;
 });
 
+test('a replica that still shows an ended draft does not make the call read its log twice', async (t) => {
+  const { ask, change, lagAgain } = await startChat(t, 'contexts');
+  await change('POST', '/drafts', { id: 'd' });
+  await lagAgain();
+  await change('DELETE', '/drafts/d');
+  const tail = t.mock.method(node.store.typed, 'tail');
+  await ask(lagging, 'Q1 A1 Q2');
+  assert.equal(tail.mock.callCount(), 1);
+});
+
 test('a call does not use a checksum key that an erasure has deleted', async (t) => {
   const { id, ask, change, lagAgain } = await startChat(t, 'contexts');
   await change('DELETE', '/messages/1');
