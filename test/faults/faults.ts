@@ -1,6 +1,6 @@
 /**
  * Planted faults: one-line changes of the source, each with the short test that must catch it.
- * Every invariant of docs/ARCHITECTURE.md has at least one. run.ts runs them.
+ * Every invariant of docs/reference/invariants.md has at least one. run.ts runs them.
  */
 import { readFileSync } from 'node:fs';
 
