@@ -125,17 +125,21 @@ test("a proxy's or a key's bound shortens the call, and teaches nothing", async 
   assert.ok((await budgetOf('bound')) > 100_000);
 });
 
-test('a linked file that overflows the model teaches nothing', async () => {
-  const { ask } = serve('linked', (seen) =>
-    seen.text.includes('file_id') && lastTexts().length > 3 ? silent(0)(seen) : answer(seen),
-  );
-  await ask('linked', [
-    { type: 'text', text: words(900) },
-    { type: 'file', file: { file_id: 'f' } },
-  ]);
-  await ask('linked', words(900));
-  assert.equal(await ask('linked', words(900)), 200);
-  assert.ok((await budgetOf('linked')) > 100_000);
+test('a linked file that overflows the model teaches nothing, but an image does', async () => {
+  const budgetAfterOverflow = async (id: string, part: object) => {
+    const { ask, grow, refusals } = serve(id, (seen) =>
+      seen.text.includes('linked-part') && lastTexts().length > 15 ? silent(0)(seen) : answer(seen),
+    );
+    await ask(id, [{ type: 'text', text: words(400) }, part]);
+    // No size is learnt until the model has taken half as much as it refuses.
+    await grow(id, 8);
+    assert.equal(refusals(), 1);
+    return budgetOf(id);
+  };
+  const file = { type: 'file', file: { file_id: 'linked-part' } };
+  const image = { type: 'image_url', image_url: { url: 'https://example.com/linked-part' } };
+  assert.ok((await budgetAfterOverflow('file', file)) > 100_000);
+  assert.ok((await budgetAfterOverflow('image', image)) < 4000);
 });
 
 test('a budget that was set stays, and windows get the smaller of the two', async () => {
