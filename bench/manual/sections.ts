@@ -194,6 +194,6 @@ async function recall(run: Run, { locomo = '' }: Files): Promise<string> {
   const [hits] = heldOutShares(await run({ line: 'recall', args: [locomo] }), 1);
   const head = ['`recall_tokens`', 'By words', 'With the embedding model all-MiniLM-L6-v2'];
   const rows = budgets.map((tokens, i) => [tokens, words[i], meaning[i]]);
-  const search = `For ${hits} of these questions, the first 10 results of a search by words contain the answer.`;
+  const search = `For ${hits} of these questions, the first 10 results of a search by words include a message that the answer needs.`;
   return `${tableOf(head, rows, 0)}\n\n${search}`;
 }
