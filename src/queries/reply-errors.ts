@@ -16,7 +16,13 @@ export function accepted<Type extends Accepted<unknown>['type']>(id: string, typ
   return reply as Accepted<Type>;
 }
 
+/** Gives no advice to create the context, because an erased id cannot be used again. */
 export function contextNotFound(id: string): ApiError {
+  return new ApiError('context_not_found', `There is no context ${quotedId(id)}. It was erased, or never created.`);
+}
+
+/** For an id that is known to be unused. */
+export function contextNotCreated(id: string): ApiError {
   return new ApiError('context_not_found', `There is no context ${quotedId(id)}. Create it with PUT /v1/contexts/:id first.`);
 }
 
@@ -38,7 +44,7 @@ const ENDED: Readonly<Record<DraftEnd, string>> = {
 export function replyError(id: string, reply: Extract<Reply, { readonly ok: false }>): ApiError {
   switch (reply.code) {
     case 'context_not_found':
-      return contextNotFound(id);
+      return contextNotCreated(id);
     case 'context_exists':
       return new ApiError('context_exists', `There is a context ${quotedId(id)} already, or an unfinished fork or restore of it, which is discarded after an hour. Use another id.`);
     case 'context_tombstoned':

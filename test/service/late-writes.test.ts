@@ -90,6 +90,24 @@ test('after an erasure, repeated and refused writes get their answers without an
   assert.equal(entriesOf('erased'), purged);
 });
 
+test('a 404 advises a PUT only where a PUT creates the context', async () => {
+  const advisesPut = async (path: string) => {
+    const response = await app.inject(`/v1/contexts/advised${path}`);
+    assert.equal(response.statusCode, 404);
+    return response.body.includes('PUT');
+  };
+  const advice = () => Promise.all(['', '/messages', '/context'].map(advisesPut));
+  assert.deepEqual(await advice(), [true, true, true]);
+  await play(
+    app,
+    'advised',
+    `PUT ~ {} => 201
+    DELETE ~?purge=true => 202
+    PUT ~ {} => 409`,
+  );
+  assert.deepEqual(await advice(), [false, false, false]);
+});
+
 test('a repeated fork brings no erased file back, and a refused one enters no log', async () => {
   const { message, sha } = photo(3);
   await play(
