@@ -21,6 +21,7 @@ const THINKING: Record<string, [text: string, answer: string]> = {
   'only the closing tag, and no answer': ['Hm\n</think>', ''],
   'only the closing tag, after code': [`${FENCE}\nf()\n${FENCE}\n</think>\nYes.`, 'Yes.'],
   'only the closing tag, after a mention': ['Is `<think>` a tag?\n</think>\nYes.', 'Yes.'],
+  'only the closing tag, before a mention': ['Hm.\n</think>\nUse <think>.', 'Use <think>.'],
   'only the opening tag': ['<think>\nHm, so', ''],
 };
 

@@ -139,11 +139,33 @@ describe('a stored answer', () => {
     assert.ok(room.isNamedFor('ada'));
   });
 
+  test('names the room if she asked after that read, and her turn outlasts a page', () => {
+    const room = Room.after('bob', 'ada');
+    const read = room.read('ada');
+    room.say('ada').say('bob', ...Array.from({ length: 300 }, () => user()));
+    room.say('', assistant()).eraseAuthor('ada', read);
+    assert.ok(room.isNamedFor('ada'));
+  });
+
   test('stays that of all its askers in a fork that lacks their questions', () => {
     const room = Room.after('cy').say('ada').say('bob').say('', assistant());
     room.do('', edit(3, null)).do('', edit(4, null)).fork('', null);
     const shares = ['ada', 'bob', 'cy'].map((person) => room.seqsOf(person, 'f'));
     assert.deepEqual([room.shares('f'), shares], ['part part part', [[3], [3], [1, 2]]]);
+  });
+
+  test('is in doubt in a fork for an asker beyond the 64 that its row can carry', () => {
+    const people = Array.from({ length: 65 }, (_, i) => `person-${i}`);
+    const room = Room.after();
+    for (const person of people) room.say(person);
+    room.say('', assistant());
+    for (let seq = 1; seq <= people.length; seq++) room.do('', edit(seq, null));
+    const ownership = ownershipOf(room.fork('', null).configOf('f'));
+    const fork = { rows: room, context: 'f', lastSeq: 1, ownership };
+    const pages = people.map((person) => authoredPage(fork, { person, from: null }));
+    const found = pages.filter(({ seqs }) => seqs.length > 0);
+    const doubted = pages.filter(({ unsure }) => unsure.length > 0);
+    assert.deepEqual([found.length, doubted.length], [65, 1]);
   });
 
   test("to another person is no reason to name the room at its first asker's erasure", () => {
@@ -370,6 +392,15 @@ describe('a message that a rewind stores again', () => {
     const { room, archive } = trimmed();
     const command = begin('c', room.head.version);
     const copy = { append: again([says('IBAN')], { rewindTo: 0 }), copies: [{ index: 0, seq: 3 }] };
+    const turn = { ...(command.turn ?? assert.fail()), ...copy };
+    assert.ok(runRestoring(room, archive, { ...command, turn }).reply.ok);
+    assert.equal(room.authors().split(' ').at(-1), 'bob');
+  });
+
+  test('keeps its author if only the archive has it, and a model call copies it without a rewind', () => {
+    const { room, archive } = trimmed();
+    const command = begin('c', room.head.version);
+    const copy = { append: append(by('ada', [says('IBAN')])), copies: [{ index: 0, seq: 3 }] };
     const turn = { ...(command.turn ?? assert.fail()), ...copy };
     assert.ok(runRestoring(room, archive, { ...command, turn }).reply.ok);
     assert.equal(room.authors().split(' ').at(-1), 'bob');
