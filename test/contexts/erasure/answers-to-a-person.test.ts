@@ -147,6 +147,14 @@ describe('a stored answer', () => {
     assert.ok(room.isNamedFor('ada'));
   });
 
+  test('names the room if she asked before that read, and a page of messages precedes the answer', async () => {
+    const room = Room.after('bob').say('ada');
+    const read = room.read('ada');
+    room.say('bob', ...Array.from({ length: 300 }, () => user())).say('', assistant());
+    await room.forget('ada', read);
+    assert.ok(room.isNamedFor('ada'));
+  });
+
   test('stays that of all its askers in a fork that lacks their questions', () => {
     const room = Room.after('cy').say('ada').say('bob').say('', assistant());
     room.do('', edit(3, null)).do('', edit(4, null)).fork('', null);

@@ -127,7 +127,7 @@ export function eraseAuthor(tx: Transaction, command: Step, format: number): Out
 /**
  * Adds to the step the answers to the person that were stored after the proposer's read. Sets
  * `hasLeftovers` if some may remain: their askers are uncertain, they are too many for one step, or
- * the person's turn continues beyond the one page that is read here.
+ * more messages have arrived than the one page that is read here.
  */
 function withUnreadMessages({ rows, context, header, config }: Target, step: Step): Step {
   const { lastSeq } = header;
@@ -136,7 +136,7 @@ function withUnreadMessages({ rows, context, header, config }: Target, step: Ste
   const source = { rows, context, lastSeq, ownership: ownershipOf(config) };
   const { seqs, unsure, next } = authoredPage(source, { person: step.person, from });
   const hers = seqsOf(minus(minus(seqs, unsure), erasedSeqs(rows, context)));
-  const hasLeftovers = unsure.length > 0 || hers.length > ERASED_AT_ONCE || next?.hasAsked === true;
+  const hasLeftovers = unsure.length > 0 || hers.length > ERASED_AT_ONCE || next !== null;
   const all = [...hers.slice(-ERASED_AT_ONCE).toReversed(), ...step.seqs];
   return { ...step, seqs: all, ...(hasLeftovers && { hasLeftovers }) };
 }
