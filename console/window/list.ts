@@ -19,7 +19,7 @@ export const REASONS: Readonly<Record<Rule, string>> = {
   late_result: 'the call of this result had left',
   bounds: 'the window reached a bound',
   compact: 'a compaction replaced the window',
-  budget: 'no room in the budget',
+  budget: 'no space in the budget',
   cache_cost: 'a cut cost less than further growth',
   cache_expired: 'the prompt cache had expired, so a cut was free',
   mask: 'a note in place of the result',

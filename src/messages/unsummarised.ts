@@ -14,7 +14,7 @@ export const UNSUMMARISED_REASONS = {
   new: 'the program has not continued this history yet',
   short: "the program's requests are well within the budget",
   uncut: 'the program\'s budget is "none", so no request is cut',
-  crowded: 'the newest messages leave no room for one in the budget',
+  crowded: 'the newest messages leave no space for one in the budget',
   alternates: "the model's chat template has no place for one",
   compacted: 'the provider compacts this conversation',
 } as const;

@@ -268,6 +268,6 @@ function answerOf(passages: readonly object[], tokens: number, rest: object): st
 }
 
 function tooSmall({ tokens }: Budget): ApiError {
-  const message = `budget_tokens is ${tokens}, which has no room for a passage. Raise it.`;
+  const message = `budget_tokens is ${tokens}, which is too small for a passage. Raise it.`;
   return new ApiError('invalid_request', message, { path: 'budget_tokens' });
 }

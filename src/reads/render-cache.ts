@@ -374,7 +374,7 @@ interface RenderedSlot {
   rendered: { readonly size: number } | null;
 }
 
-/** Cache of contexts that has room for their texts and evicts them (ContextCache in the replication module). */
+/** Cache of contexts that has space for their texts and evicts them (ContextCache in the replication module). */
 interface ContextEntries {
   entry(context: string): RenderedSlot;
   /** The entry has changed its size. */

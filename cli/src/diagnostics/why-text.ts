@@ -22,7 +22,7 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   late_result: 'The window left out %, a result whose call had already left',
   bounds: 'The window reached a bound, and a cut removed %',
   compact: 'A compaction replaced % without keeping the phrase',
-  budget: 'The budget had no room for %',
+  budget: 'The budget had no space for %',
   cache_cost: 'A cut to save cost removed %',
   cache_expired: 'A cut after the prompt cache had expired removed %',
   mask: 'A note replaced the tool result in %',

@@ -7,7 +7,7 @@ import { MIB, reasonOf, refusal } from './records.ts';
 
 const MEMORY_BYTES = 64 * MIB;
 const LENGTH_BYTES = 4;
-const REMEDY = 'Set TMPDIR to a folder with room for three times the unpacked files.';
+const REMEDY = 'Set TMPDIR to a folder with space for three times the unpacked files.';
 
 export class Spool {
   /** Bytes after those in the file. */
