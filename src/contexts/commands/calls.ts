@@ -250,9 +250,9 @@ function giveWay(tx: Transaction, id: string): void {
 }
 
 /**
- * Checks the turn's Idempotency-Key against earlier calls; null if the turn may proceed. The key is
- * remembered even after the call's messages are erased, so that a late retry cannot store the
- * erased text again.
+ * Checks the turn's Idempotency-Key against earlier calls; null if the turn may proceed. Erasing
+ * the call's messages leaves the key, so that a late retry cannot store the erased text again. Only
+ * a `clear` deletes the keys too.
  */
 function keyRefusal(target: Target, key: Key | null): Refusal | null {
   const first = key === null ? null : findAnswer(target, key.key);

@@ -74,8 +74,9 @@ export function floorOf(newestFirst: Iterable<Pick<WindowItem, 'place' | 'row'>>
 }
 
 /**
- * Whether the message directly before `step` belongs to that step. A step has any number of tool
- * calls and reasoning messages, but at most one plain message, such as a text before the calls.
+ * Whether the message directly before `step` belongs to that step. A step has up to
+ * STEP_MESSAGES_MAX messages: tool calls, reasoning, and at most one plain message, such as a text
+ * before the calls.
  */
 function joinsStep(row: MessageRow, step: readonly MessageRow[]): boolean {
   if (step.length === 0) return true;

@@ -36,7 +36,7 @@ export interface Accumulator {
    */
   readonly isComplete: boolean;
   /**
-   * The response so far. If it is incomplete, tool calls are dropped and only text is kept: a
+   * The response so far. If it is incomplete, only its text and thinking are kept: a
    * partial tool call in the history would make every later request invalid.
    */
   response(isComplete: boolean): JsonObject;

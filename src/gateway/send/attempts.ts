@@ -90,7 +90,10 @@ export class Attempts {
     if (this.prompt.resumed === undefined) await this.prompt.prepare();
   }
 
-  /** The members that the attempts add to the receipt of this response. Call it once. */
+  /**
+   * The members that the attempts add to the receipt of this response. Call it only once, because
+   * it also records a paused turn and the contents that the model has refused.
+   */
   finish(response: JsonObject): PromptFacts {
     const recipe = this.#notePause(response);
     return {

@@ -58,7 +58,7 @@ export const NO_SUMS = [NO_CALLS, ...MISS_CAUSES.map(() => NO_CALLS)];
 
 /**
  * Row of the table `callId`. `key` is a lower bound of the call's key in `cost`. A `clear` moves
- * the range of valid keys past it, which invalidates the id without deleting this row.
+ * the range of valid keys past it, so the id is invalid even before the erasure job deletes this row.
  */
 export const CALL_ID_ROW = row(record({ tokens: UINT, key: UINT }));
 
