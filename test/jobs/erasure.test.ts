@@ -10,6 +10,7 @@ import {
   type ArchiveErasure,
   type Command,
   type ContextHeader,
+  type ErasedRange,
 } from '../../src/contexts/index.ts';
 import { Erasure } from '../../src/jobs/erasure.ts';
 import type { ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
@@ -19,7 +20,7 @@ import { created } from '../support/contexts-fixture.ts';
 
 const { head } = created();
 const PURGED = { ...head, status: 'purged', updatedAt: 8 } as const;
-const RANGES = [
+const RANGES: readonly ErasedRange[] = [
   { version: 5, fromSeq: 2, endSeq: 4, sinceVersion: 0 },
   { version: 6, fromSeq: 7, endSeq: 7, sinceVersion: 3 },
 ];
@@ -36,7 +37,7 @@ const NODES = ['voter', 'outgoing', 'learner', 'demoted'];
 
 /** `obstacle`: the one step that does not succeed for now. */
 function open(t: TestContext, header: ContextHeader, obstacle = '') {
-  const state = { obstacle, headers: new Map([['c', header]]) };
+  const state = { obstacle, ranges: RANGES, headers: new Map([['c', header]]) };
   const erased: ArchiveErasure[] = [];
   const asked = new Set<string>();
   const commands: Command[] = [];
@@ -57,7 +58,7 @@ function open(t: TestContext, header: ContextHeader, obstacle = '') {
     const found = state.headers.get(context);
     if (found === undefined) return undefined;
     if (table === 'header') return encodeHeader(found);
-    return table === 'purging' && found.erasing ? encodeErasures(RANGES) : undefined;
+    return table === 'purging' && found.erasing ? encodeErasures(state.ranges) : undefined;
   };
   const keys = async (_group: number, table: string, context: string) =>
     state.headers.get(context)?.status === 'purged' && rowsLeft.delete(table) ? [1] : [];
@@ -144,6 +145,22 @@ test('an erasure of messages reaches images, calls and words, and ends at its ne
     archiveErasure('words'),
   ]);
   assert.partialDeepStrictEqual(commands, [{ type: 'erase_done', version: 6 }]);
+});
+
+test('the archive keeps the same skeletons of erased messages as the nodes', async (t) => {
+  const { state, erased, listed } = open(t, ERASING);
+  state.ranges = [
+    { version: 5, fromSeq: 2, endSeq: 3, sinceVersion: 3, keeps: 'kind' },
+    { version: 6, fromSeq: 3, endSeq: 4, sinceVersion: 3, keeps: 'author' },
+  ];
+  await listed();
+  assert.deepEqual(
+    erased.filter(({ kind }) => kind === 'messages'),
+    [
+      archiveErasure('messages', { context: 'c', from: 2, upto: 2, keeps: 'kind' }),
+      archiveErasure('messages', { context: 'c', from: 3, upto: 3, keeps: 'author' }),
+    ],
+  );
 });
 
 test('an erasure waits for a flush that may write the content, unless a purge overtakes it', async (t) => {

@@ -44,7 +44,7 @@ async function open(t: TestContext, freeMib: number) {
   });
   await disk.measure();
   const addTable = (mebibytes: number) => fs.writeFileSync(table, Buffer.alloc(mebibytes * MIB));
-  return { disk, reclaimer, addTable };
+  return { db, disk, reclaimer, addTable };
 }
 
 test('the tables of a running compaction do not raise the excess', async (t) => {
@@ -65,4 +65,17 @@ test('a disk that is short only by obsolete tables deletes them, and sheds nothi
   assert.equal(reclaimer.excessBytes, 0);
   reclaimer.start();
   await until('the space to return', () => disk.missingBytes === 0);
+});
+
+test('obsolete tables wait while the disk has no space for a compaction', async (t) => {
+  const { db, disk, reclaimer, addTable } = await open(t, 102);
+  addTable(6);
+  await disk.measure();
+  db.levels = { ...db.levels, upperBytes: disk.freeBytes + 1 };
+  const flush = t.mock.method(db, 'flush');
+  const pause = t.mock.method(reclaimer.job, 'pause', async () => false);
+  pause.mock.mockImplementationOnce(async () => true);
+  reclaimer.start();
+  await until('the end of one round', () => pause.mock.callCount() === 2);
+  assert.equal(flush.mock.callCount(), 0);
 });

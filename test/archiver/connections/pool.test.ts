@@ -49,6 +49,23 @@ test('an error replaces no connection below the minimum age', async (t) => {
   assert.equal(await keptCount(), 2);
 });
 
+for (const code of ['ECONNRESET', '08006', '57P01']) {
+  test(`a broken connection is not lent again, even below the minimum age: ${code}`, async (t) => {
+    const { pools, ended, keptCount } = await open(t, { ...AGELESS, msMin: HOUR_MS });
+    await fail(pools.writes, code);
+    assert.deepEqual([ended.size, await keptCount()], [1, 1]);
+  });
+}
+
+for (const event of ['error', 'end']) {
+  test(`a connection that breaks while it is idle is not lent again: ${event}`, async (t) => {
+    const { pools, ended, keptCount } = await open(t);
+    const idle = await pools.writes.use(async (client) => client);
+    idle.emit(event, new Error('connection lost'));
+    assert.deepEqual([ended.has(idle), await keptCount()], [true, 1]);
+  });
+}
+
 test('a renewal ends a busy connection after its work', async (t) => {
   const { pools, ended } = await open(t);
   const busy = await pools.writes.use(async (client) => {

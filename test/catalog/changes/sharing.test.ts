@@ -119,6 +119,23 @@ test('a page in a crowd is the page that its reader gets alone', async () => {
   await fc.assert(property, { numRuns: 2 * ROUNDS, endOnFailure: true });
 });
 
+test('a scan that ends early, at a full page, loses no change of the other pages', () =>
+  withStreams(async (site) => {
+    site.soleHost = 0;
+    // The smallest crowd: one full page ends its scan.
+    const people = ['ada', 'bob', 'cy', 'di'];
+    const queries = people.map((person) => ({ ...EVERYTHING, prefix: `${person}/`, limit: 1 }));
+    const firsts = await Promise.all(queries.map((query) => site.page(null, query)));
+    for (const person of people) site.run(idIn(0, `${person}/`), said(person));
+    const pages = await Promise.all(
+      queries.map((query, i) => site.page(firsts[i]?.cursor ?? '', query)),
+    );
+    assert.deepEqual(
+      pages.map(({ changes }) => changes.map(({ context }) => context)),
+      people.map((person) => [idIn(0, `${person}/`)]),
+    );
+  }));
+
 test('a change in a large room reaches each author, and they are not read for each of them', () =>
   withStreams(async (site, streams) => {
     const room = idIn(0, 'room');

@@ -46,7 +46,7 @@ async function open(t: TestContext, prefixes = { query: '', passage: '' }) {
   }
   const call = (...texts: string[]) => embedder.embedPassages(texts, sending);
   const ask = (question: string) => embedder.embed([question], sending);
-  return { server, embedder, embed, call, ask };
+  return { server, embedder, sender, embed, call, ask };
 }
 
 function waiting(text: string, seq: number): WaitingText {
@@ -71,6 +71,23 @@ test('a server that takes few texts in a call embeds all, in their order', async
   const expected = await embed(...texts);
   server.reply = ({ input }) => (input.length > 3 ? { status: 413 } : undefined);
   assert.deepEqual(await embed(...texts), expected);
+});
+
+test('each text is billed to its own tenant and application', async (t) => {
+  const { embedder, sender } = await open(t);
+  const { mock } = t.mock.method(embedder, 'embedPassages');
+  const ledgers = [
+    { tenant: 'acme', app: 'chat' },
+    { tenant: 'acme', app: 'mail' },
+    { tenant: 'acme' },
+    { tenant: 'other', app: 'chat' },
+  ];
+  const messages = ledgers.map((ledger, seq) => ({ ...waiting(`text${seq}`, seq), ledger }));
+  await sender.send(messages, { name: 'small', dimensions: 256 }, () => true);
+  assert.deepEqual(
+    mock.calls.map(({ arguments: [texts, { ledger }] }) => [texts, ledger]),
+    ledgers.map((ledger, seq) => [[`text${seq}`], ledger]),
+  );
 });
 
 test('no text is skipped for a fault of the server, the key or the model', async (t) => {
