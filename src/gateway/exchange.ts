@@ -78,7 +78,7 @@ export class Exchange {
   #cutToBudget(): void {
     const { protocol, body, settings } = this.#call;
     if (settings.token_budget === undefined || protocol.isEditedByProvider(body.fields)) return;
-    cutAlone(this.#call, settings.token_budget * CHARS_PER_TOKEN, { isBudgetSet: true });
+    cutAlone(this.#call, settings.token_budget * CHARS_PER_TOKEN);
   }
 
   async #answer(meter: CallMeter, started: () => Promise<Start>): Promise<void> {

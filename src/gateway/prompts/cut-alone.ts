@@ -14,11 +14,7 @@ import { acceptLoss, losesTask } from './lost-task.ts';
 const TAIL_SHARE = 0.7;
 
 /** Cuts the request to about `bytes` bytes of messages. Returns false if no cut is made. */
-export function cutAlone(
-  { protocol, body, cuts }: ModelCall,
-  bytes: number,
-  { isBudgetSet = false } = {},
-): boolean {
+export function cutAlone({ protocol, body, cuts, settings }: ModelCall, bytes: number): boolean {
   // Ignore the partial answer at the end of a resumed request, so that the request is cut exactly
   // as the paused request was.
   const asked = protocol.resumeTokenIn ? withoutPrefill(body.messages) : body.messages;
@@ -39,6 +35,7 @@ export function cutAlone(
   const fresh = protocol.withFreshThinking?.(valid, 0) ?? valid;
   const messages = [...fresh, ...body.messages.slice(asked.length)];
   if (dropped.length === 0 || listBytes(messages) >= body.sentJson.length) return false;
+  const isBudgetSet = settings.token_budget !== undefined;
   if (losesTask(request, shown) && !acceptLoss(body, isBudgetSet)) return false;
   body.replace({ messages, isCut: true });
   return true;

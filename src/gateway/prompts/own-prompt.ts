@@ -47,10 +47,7 @@ export class OwnPrompt extends Prompt {
   async prepare(): Promise<void> {
     if (!this.#mustBeCut()) return;
     // The request's messages may be larger than the window's, which can have shortened results.
-    this.#use(
-      await this.#choose({ budget: this.turn.budget, tokensOf: tokensByWindow }),
-      this.turn,
-    );
+    this.#use(await this.#choose({ budget: this.turn.budget, tokensOf: tokensByWindow }));
   }
 
   async shorten(share: number): Promise<boolean> {
@@ -148,12 +145,12 @@ export class OwnPrompt extends Prompt {
    * Puts the cut into the request. Returns false, and changes nothing, if the cut drops no message
    * or is vetoed for dropping an agent's task (lost-task.ts).
    */
-  #use(cut: Cut, { isBudgetSet = false } = {}): boolean {
+  #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
     const isCovered = cut.hasSummary && cut.window.fields.summarised === true;
     const isTaskLost = !isCovered && losesTask(protocol.messagesOf(body), cut.own);
-    if (isTaskLost && !acceptLoss(body, isBudgetSet)) return false;
+    if (isTaskLost && !acceptLoss(body, this.turn.isBudgetSet)) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
     this.source = cut.source;

@@ -18,7 +18,7 @@ export class WindowPrompt extends Prompt {
   #isCrowded = false;
 
   async prepare(): Promise<void> {
-    const { isRequestWhole, isWindowWhole, budget, isBudgetSet, unstoredPrompt } = this.turn;
+    const { isRequestWhole, isWindowWhole, budget, unstoredPrompt } = this.turn;
     const hasStoredPrompt = unstoredPrompt === undefined;
     const equalsWindow = isRequestWhole && isWindowWhole && hasStoredPrompt;
     if (equalsWindow && this.freshCount === undefined) return;
@@ -27,7 +27,7 @@ export class WindowPrompt extends Prompt {
     const smaller = token_budget > budget && used_tokens > budget ? budget : null;
     const window = smaller === null ? stored : await this.#read(smaller);
     const isOwnWindow = smaller === null && hasStoredPrompt;
-    if (this.#losesTask(window) && !acceptLoss(this.call.body, isBudgetSet)) this.#keepRequest();
+    if (this.#isVetoed(window)) this.#keepRequest();
     else this.#use(window, isOwnWindow ? null : stored.messages.length);
     this.#isCrowded = await this.#omitsSummary();
   }
@@ -35,7 +35,7 @@ export class WindowPrompt extends Prompt {
   async shorten(share: number): Promise<boolean> {
     const before = this.tokens;
     const window = await this.#read(Math.max(1, Math.floor(before * share)));
-    if (this.#losesTask(window) && !this.call.body.mayLackTask) return false;
+    if (this.#isVetoed(window)) return false;
     this.#use(window, this.record.differs?.sent ?? this.call.body.messages.length);
     return this.tokens < before;
   }
@@ -64,14 +64,14 @@ export class WindowPrompt extends Prompt {
   }
 
   /**
-   * Whether the window drops an agent's task (lost-task.ts). Always false unless the request has
-   * the whole history, because only then can the request be sent in place of the window.
+   * Whether the window is vetoed for dropping an agent's task (lost-task.ts). Always false unless
+   * the request has the whole history, because only then can it be sent in place of the window.
    */
-  #losesTask({ fields, messages }: Window): boolean {
+  #isVetoed({ fields, messages }: Window): boolean {
     if (!this.turn.hasHistory || fields.cut !== true || fields.summarised === true) return false;
     const { protocol, body } = this.call;
     const shown = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
-    return losesTask(protocol.messagesOf(body), shown);
+    return losesTask(protocol.messagesOf(body), shown) && !acceptLoss(body, this.turn.isBudgetSet);
   }
 
   /** Records that the model gets the request as it came, and not the window. */

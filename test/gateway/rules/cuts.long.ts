@@ -18,7 +18,12 @@ const namesIn = (text: string): string[] => text.match(/(?:TASK|OUT)-\d+/g) ?? [
 const tasksIn = (text: string) => namesIn(text).filter((name) => name.startsWith('TASK'));
 
 /** An agent that sends its outputs as user messages, to a model of `size` tokens. */
-function agent(name: string, { url, path, member, stream }: Way, size: number, hasKeys = false) {
+function agent(
+  name: string,
+  { url, path, member, stream }: Way,
+  size: number,
+  { hasKeys = false, budget = '' } = {},
+) {
   const history: object[] = [];
   const answer = () => `This is step ${history.length} of the work of ${name}.`;
   const serve = (seen: Seen): void => {
@@ -35,12 +40,10 @@ function agent(name: string, { url, path, member, stream }: Way, size: number, h
     }
     const body = { model: name, stream, [member]: history };
     const key = { 'idempotency-key': `${name}-${history.length}` };
-    const response = await call(
-      `${gateway.url}/v1/${url}/${name}/${path}`,
-      'POST',
-      body,
-      hasKeys ? key : {},
-    );
+    const response = await call(`${gateway.url}/v1/${url}/${name}/${path}`, 'POST', body, {
+      ...(hasKeys && key),
+      ...(budget && { 'fastpaca-budget': budget }),
+    });
     const got = gateway.model.seen.splice(0).at(-1)?.text ?? '';
     const asked = JSON.stringify(history);
     return { ...response, got, asked };
@@ -76,7 +79,7 @@ rule('an agent has its newest task, or is refused', async ({ name, way }) => {
 });
 
 rule('a chat of one template is cut, and a replay tells of the cut', async ({ name, way }) => {
-  const send = agent(name, way, 3000, true);
+  const send = agent(name, way, 3000, { hasKeys: true });
   await send(...[5, 500, 20, 500, 500, 500, 500, 500, 500].map((n) => `Context: ${words(n)}`));
   const { headers } = await send();
   assert.equal(headers.get('idempotent-replayed'), 'true');
@@ -97,6 +100,17 @@ rule('a budget that was set holds, with a warning if it may cost a task', async 
   gateway.model.next.length = 0;
   assert.equal(replay.headers.get('fastpaca-warning'), headers.get('fastpaca-warning'));
   assert.deepEqual(await chat.stored(), [[...texts, 'Done']]);
+});
+
+rule('a budget that was set allows that cut for a smaller model too', async ({ name, way }) => {
+  const send = agent(name, way, 3000, { budget: '50000' });
+  const page = (i: number) => `Translate this: OUT-${i} ${words(500)}`;
+  // The first call learns the model's size from a refusal, and the second call knows it.
+  for (const texts of [['TASK-1', ...[1, 2, 3, 4, 5, 6, 7].map(page)], [page(8)]]) {
+    const { status, headers } = await send(...texts);
+    assert.equal(status, 200);
+    assert.match(headers.get('fastpaca-warning') ?? '', /agent's task/);
+  }
 });
 
 rule("a summary stands for an agent's task", async (chat) => {
