@@ -4,6 +4,7 @@ import { isObject, type JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { partText } from '../../messages/part-text.ts';
 import { headOf } from '../../reads/index.ts';
+import { leastTokensIn } from '../truncation.ts';
 
 /** Answers name this model, so that no price of the requested one applies. */
 export const MODEL = 'echo';
@@ -74,7 +75,8 @@ export function replyTo(prompt: Prompt): Reply {
 export function inputTokensOf({ messages, tools }: Prompt): number {
   let tokens = tools == null ? 0 : tokensOf(JSON.stringify(tools));
   for (const { text } of messages) tokens += MESSAGE_TOKENS + tokensOf(text);
-  return tokens;
+  // Bytes undercount short words. The gateway would take such a count for a truncated prompt.
+  return Math.max(tokens, leastTokensIn(messages.map(({ text }) => text).join('\n')));
 }
 
 export function tokensOf(text: string): number {
