@@ -205,5 +205,5 @@ test('short words do not make echo look like a model that drops messages', async
   const client = clientAt(`${root}/contexts/short-words`);
   for (let turn = 0; turn < 4; turn++) await chat(client, [user('I am a cat. '.repeat(150))]);
   const { json } = await call(`${root}/contexts/short-words`, 'GET');
-  assert.equal(json.model_fit.size, 4096);
+  assert.partialDeepStrictEqual(json['model_fit'], { size: 4096 });
 });
