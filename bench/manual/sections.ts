@@ -111,7 +111,8 @@ async function failover(run: Run): Promise<string> {
   });
   const restarted = await run({ line: 'rolling --rounds 1' });
   return pickRows(`${killed}\n${restarted}`, ['Figure', 'Measured'], {
-    'failover after `kill -9`, ms': 'Failover, ms',
+    'failover after `kill -9`, ms': 'Failover after a kill, ms',
+    'failover after a hang, ms': 'Failover after a hang, ms',
     'failed requests': 'Rolling restart: failed requests',
     'slowest request, ms': 'Rolling restart: slowest request, ms',
   });

@@ -1,6 +1,6 @@
 /**
  * Measures starting and failing over on this machine, with real processes:
- * founding from empty disks, restart of all nodes over stored messages, time without leaders after kill -9.
+ * founding from empty disks, restart of all nodes over stored messages, time without leaders after kill -9 or a hang.
  * `npm run bench -- recovery [--kills 20] [--messages 100000]`. Prints a markdown table for docs/benchmarks.md.
  */
 import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
@@ -9,7 +9,7 @@ import { startProgram } from '../program.ts';
 import { withRange } from '../report/range.ts';
 
 const { kills, messages: messageCount } = startProgram('recovery', {
-  kills: flag(whole, '20', 'nodes that are killed, one after the other'),
+  kills: flag(whole, '20', 'nodes that are killed one after the other, and as many that hang'),
   messages: flag(whole, '100000', 'stored messages'),
 });
 const contexts = Math.min(1000, messageCount);
@@ -78,6 +78,24 @@ async function assertStored(url: string): Promise<void> {
   if (stored !== messageCount) throw new Error(`${stored} of ${messageCount} messages are left`);
 }
 
+/** Milliseconds without leaders, for each of `kills` nodes that get this signal one after the other. */
+async function failovers(signal: 'SIGKILL' | 'SIGSTOP'): Promise<number[]> {
+  const times: number[] = [];
+  for (let i = 0; i < kills; i++) {
+    const victim = cluster.node(i % 3);
+    const survivors = cluster.nodes.filter((node) => node !== victim).map((node) => node.url);
+    await evenLeaders(survivors[0] ?? '');
+    const start = performance.now();
+    process.kill(victim.pid, signal);
+    times.push(await leadersBack(survivors, victim.name, start));
+    say(`  ${signal} ${i + 1} of ${kills} (${victim.name}): every group led again after ${ms(times.at(-1) ?? 0)}`);
+    await victim.kill('SIGKILL');
+    victim.start();
+    await victim.ready();
+  }
+  return times;
+}
+
 const cluster = await ClusterProcesses.create(3);
 const rows: string[] = [];
 try {
@@ -98,20 +116,9 @@ try {
     say(rows.at(-1) ?? '');
   }
 
-  const times: number[] = [];
-  for (let i = 0; i < kills; i++) {
-    const victim = cluster.node(i % 3);
-    const survivors = cluster.nodes.filter((node) => node !== victim).map((node) => node.url);
-    await evenLeaders(survivors[0] ?? '');
-    start = performance.now();
-    await victim.kill('SIGKILL');
-    times.push(await leadersBack(survivors, victim.name, start));
-    say(`  kill ${i + 1} of ${kills} (${victim.name}): every group led again after ${ms(times.at(-1) ?? 0)}`);
-    victim.start();
-    await victim.ready();
-  }
+  rows.push(`| failover after \`kill -9\`, ms | ${withRange(await failovers('SIGKILL'))} |`);
+  rows.push(`| failover after a hang, ms | ${withRange(await failovers('SIGSTOP'))} |`);
   await assertStored(cluster.node(0).url);
-  rows.push(`| failover after \`kill -9\`, ms | ${withRange(times)} |`);
 } finally {
   await cluster.stop();
 }

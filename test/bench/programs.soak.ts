@@ -32,7 +32,7 @@ const RUNS: Readonly<Record<string, RegExp>> = {
   'recall locomo.json --embeddings echo': /^all +100.0% of 2 /m,
   'recall locomo.json --among 100': /^\| meaning \| \d[^]* vectors take /m,
   'recall locomo.json --window': /recall_tokens 1000:[^]*^all +100.0% of 2 /m,
-  'recovery --kills 1 --messages 10': /`kill -9`, ms \| \d/,
+  'recovery --kills 1 --messages 10': /`kill -9`, ms \| \d.*\n.*a hang, ms \| \d/,
   'rolling --rounds 1 --writers 32': /failed requests \| 0 of /,
   'scale --contexts 60 --runs 2 --warmup 0.1 --rest 0.1':
     /^\| this \| 60 \| [\d.]+ \([\d.]+–[\d.]+\) \| /m,
