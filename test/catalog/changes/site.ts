@@ -72,6 +72,7 @@ export class Site {
   format = COMMAND_FORMAT;
   readonly #applied = new Map<number, number>();
   readonly #handlers = new Map<string, Handler>();
+  #isClosed = false;
 
   private constructor(storage: Storage) {
     this.storage = storage;
@@ -97,6 +98,7 @@ export class Site {
   }
 
   close(): Promise<void> {
+    this.#isClosed = true;
     return this.storage.close();
   }
 
@@ -193,7 +195,10 @@ export class Site {
         if (this.hanging.has(node)) return void this.unanswered++;
         const handler = this.#handlers.get(`${node} ${kind}`) ?? assert.fail();
         const reply = (answer: Uint8Array): void => done(null, answer);
-        void handler(body, reply)?.then(reply);
+        void handler(body, reply)?.then(reply, (error: unknown) => {
+          // A closed stream's last page may still be reading when the test closes the database.
+          if (!this.#isClosed) throw error;
+        });
       },
     };
   }
