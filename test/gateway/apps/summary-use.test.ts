@@ -198,7 +198,7 @@ test("summaries wait while the window at a context's URL has no space for them",
   await askThrice(600);
   assert.deepEqual(await askThrice(601), { isPaid: false, isSent: false });
   const trace = await tracePhrase(createClient({ baseUrl: url }), { id, phrase: 'Step 1?' });
-  assert.match(summaryOf(trace).join(' '), /no room/);
+  assert.match(summaryOf(trace).join(' '), /no space/);
   assert.deepEqual(await askThrice(20), { isPaid: true, isSent: true });
 });
 
@@ -210,7 +210,7 @@ const UNSUMMARISED: Record<string, [Program, RegExp]> = {
   censored: [{ kept: (answer, n) => (n === 9 ? answer.slice(0, -15) : answer) }, /changed/],
   small: [{ ask: wrapped, words: 0 }, /within the budget/],
   mostlyPassages: [{ ask: longQuestion(750), words: 0 }, /within the budget/],
-  crowded: [{ ask: longQuestion(1500) }, /no room/],
+  crowded: [{ ask: longQuestion(1500) }, /no space/],
   gemma: [{ modelName: 'gemma-3' }, /chat template/],
 };
 
