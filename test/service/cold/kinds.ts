@@ -10,6 +10,8 @@ const PATIENCE_MS = 60_000;
 /** The progress of jobs. The preview of `trimmed` begins with the first question that the nodes have. */
 const VARYING =
   /"archived_seq":\d+,"trimmed_seq":\d+|"first":\{"role":"user","parts":\[\{"type":"text","text":"[ac]"\}\]\}/g;
+/** Releases before 0.5.0 advised a PUT for an erased id. */
+const ADVICE = /(?<=no context \\"purged\\"\.)(?:[^"\\]|\\.)*/;
 const READS = [
   '/contexts?order=updated_at&include=preview',
   '/contexts?order=last_message_at&include=last_message',
@@ -50,7 +52,10 @@ export class Kinds {
     const answers = await answersAbout(node.url, this.#ids, this.#headers);
     const read = async (path: string) => [path, (await this.send(node, `GET ${path}`)).text];
     Object.assign(answers, Object.fromEntries(await Promise.all(READS.map(read))));
-    const steady = Object.entries(answers).map(([path, text]) => [path, text.replace(VARYING, '')]);
+    const steady = Object.entries(answers).map(([path, text]) => [
+      path,
+      text.replace(VARYING, '').replace(ADVICE, ''),
+    ]);
     return Object.fromEntries(steady);
   }
 
