@@ -127,7 +127,9 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
   await until('the repair', isDone, 60_000, () => node.log());
   await until('the words', async () => !(await has('fastpaca_unindexed')));
   for (const rows of [
-    'messages t',
+    `messages t WHERE role <> ''`,
+    // An erasure that a repair repeats keeps no skeleton in the head (people/skeletons.ts).
+    `(SELECT to_jsonb(m) - 'row_head' AS erased FROM messages m WHERE role = '') t`,
     'message_words t',
     'compactions t',
     'calls t',
