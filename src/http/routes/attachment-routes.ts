@@ -23,7 +23,8 @@ export function mountAttachmentRoutes(api: Api, { store: { attachments }, metric
       base64: { type: 'string', description: 'Part of links to files that were sent as plain base64. Changes nothing here.' },
     },
     success: { 200: { type: 'string', format: 'binary' } },
-    mediaTypes: ['application/octet-stream'],
+    // With a list of media types, ogen's client does not compile.
+    mediaTypes: ['*/*'],
     errors: [...READ_ERRORS, 'not_found'],
   });
   api.get('/contexts/:id/attachments/:sha256', { schema: getAttachment }, async (request, reply) => {
