@@ -55,6 +55,7 @@ const CASES: readonly Case[] = [
   same('a key of another scheme', 'c', 401, 'unauthorized', { authorization: 'Basic a2V5' }),
   same('no key, to a context that is not there', 'nobody', 401, 'unauthorized', {}),
   same('a context that is not there', 'nobody', 404, 'context_not_found'),
+  same('an erased context', 'erased', 404, 'context_not_found'),
   same('an id with a control character', 'a%00b', 400, 'invalid_context_id'),
   same('an id that is too long', 'x'.repeat(1000), 400, 'invalid_context_id'),
   same('an id that is not percent-encoded', '%zz', 400, 'invalid_context_id'),
@@ -72,6 +73,8 @@ describe('a node with a key and room for one stream', () => {
     cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: KEY, FASTPACA_STREAM_MAX_CONNECTIONS: '1' });
     url = cluster.node(0).url;
     assert.equal((await call(`${url}/v1/contexts/c`, 'PUT', {}, bearer(KEY))).status, 201);
+    assert.equal((await call(`${url}/v1/contexts/erased`, 'PUT', {}, bearer(KEY))).status, 201);
+    assert.ok((await call(`${url}/v1/contexts/erased?purge=true`, 'DELETE', undefined, bearer(KEY))).status < 300);
   });
   after(() => cluster.stop());
 
