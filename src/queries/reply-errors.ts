@@ -1,6 +1,6 @@
 /** Refusals of the state machine as the documented API errors. */
 import { contextLost } from '../../archiver/index.ts';
-import { ERASURES_MAX, KEPT_MAX, quotedId, type DraftEnd, type Reply } from '../contexts/index.ts';
+import { ERASURES_MAX, KEPT_MAX, quotedId, type ContextHeader, type DraftEnd, type Reply } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { timestamp } from './render.ts';
 
@@ -22,8 +22,13 @@ export function contextNotFound(id: string): ApiError {
 }
 
 /** For an id that is known to be unused. */
-export function contextNotCreated(id: string): ApiError {
+function contextNotCreated(id: string): ApiError {
   return new ApiError('context_not_found', `There is no context ${quotedId(id)}. Create it with PUT /v1/contexts/:id first.`);
+}
+
+/** For a reader who has found no visible context. An id with a header is taken, so a PUT would fail. */
+export function contextAbsent(id: string, header: ContextHeader | undefined): ApiError {
+  return header === undefined ? contextNotCreated(id) : contextNotFound(id);
 }
 
 export function messageNotFound(lastSeq: number): ApiError {
@@ -44,7 +49,7 @@ const ENDED: Readonly<Record<DraftEnd, string>> = {
 export function replyError(id: string, reply: Extract<Reply, { readonly ok: false }>): ApiError {
   switch (reply.code) {
     case 'context_not_found':
-      return contextNotCreated(id);
+      return 'isTaken' in reply ? contextNotFound(id) : contextNotCreated(id);
     case 'context_exists':
       return new ApiError('context_exists', `There is a context ${quotedId(id)} already, or an unfinished fork or restore of it, which is discarded after an hour. Use another id.`);
     case 'context_tombstoned':

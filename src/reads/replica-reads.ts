@@ -9,7 +9,7 @@ import { ApiError } from '../base/errors.ts';
 import { forkTagger } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
 import { openDrafts, renderDrafts } from './open-drafts.ts';
-import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type ChangeTimes, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotCreated, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
+import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type ChangeTimes, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextAbsent, messageNotFound, replyError } from '../queries/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { linesAnswer } from './recall-need.ts';
 import { pieceAnswer } from './summary-piece.ts';
@@ -31,8 +31,7 @@ interface ReadSources {
 export function read(rows: Rows, id: string, verb: ReadVerb, sources: ReadSources): ReadResult {
   const config = rows.config(id);
   const header = rows.header(id);
-  if (header === undefined) throw contextNotCreated(id);
-  if (config === undefined) throw contextNotFound(id);
+  if (header === undefined || config === undefined) throw contextAbsent(id, header);
   const result = readVerb(rows, id, verb, { config, header, ...sources });
   return header.mayHaveAttachments ? { ...result, mayHaveAttachments: true } : result;
 }

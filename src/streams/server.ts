@@ -8,7 +8,7 @@ import { Duplex } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { isVisible, type ContextHeader } from '../contexts/index.ts';
-import { contextNotCreated, contextNotFound } from '../queries/index.ts';
+import { contextAbsent } from '../queries/index.ts';
 import { webSocketRefusal } from '../base/base-urls.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError, stopping } from '../base/errors.ts';
@@ -341,8 +341,7 @@ export class StreamServer {
       if (hosts(group)) throw error;
       return null;
     }
-    if (header === undefined) throw contextNotCreated(context);
-    if (!isVisible(header)) throw contextNotFound(context);
+    if (!isVisible(header)) throw contextAbsent(context, header);
     return header;
   }
 

@@ -108,6 +108,17 @@ test('a 404 advises a PUT only where a PUT creates the context', async () => {
   assert.deepEqual(await advice(), [false, false, false]);
 });
 
+test('a 404 advises no PUT to an id that an unfinished restore holds', async () => {
+  const step = stepOf(created({}, [user()]), { context: 'held', last: null });
+  await node.router.propose(groupOf('held'), encodeCommand(step, COMMAND_FORMAT), 'normal');
+  await play(app, 'held', 'PUT ~ {} => 409 error: context_exists');
+  for (const method of ['GET', 'DELETE'] as const) {
+    const response = await app.inject({ method, url: '/v1/contexts/held' });
+    assert.equal(response.statusCode, 404);
+    assert.doesNotMatch(response.body, /PUT/);
+  }
+});
+
 test('a repeated fork brings no erased file back, and a refused one enters no log', async () => {
   const { message, sha } = photo(3);
   await play(

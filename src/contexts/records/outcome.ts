@@ -36,6 +36,8 @@ export type Reply =
   | { readonly ok: true; readonly type: 'call_begin'; readonly version: number; readonly lastSeq: number; /** Of the window, as counted and as the provider would. */ readonly countedTokens: number; readonly usedTokens: number; /** The window has every current message, unchanged and within the budget. */ readonly isWindowWhole: boolean }
   | { readonly ok: true; readonly type: 'cooling'; /** Of the context now; 0 if it is hot, or the command is outdated. */ readonly image: number; readonly pagesBack: number }
   | { readonly ok: false; readonly code: Refusal }
+  /** An unfinished fork or restore holds the id. */
+  | { readonly ok: false; readonly code: 'context_not_found'; readonly isTaken: true }
   /** The context is cold: bring its pages back with `thaw`, and repeat the command. */
   | { readonly ok: false; readonly code: 'image_needed'; readonly image: number; readonly digest: string; readonly pagesBack: number }
   /** A call with this Idempotency-Key has ended. `seq`: the last message of its answer. */
