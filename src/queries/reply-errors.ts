@@ -16,9 +16,9 @@ export function accepted<Type extends Accepted<unknown>['type']>(id: string, typ
   return reply as Accepted<Type>;
 }
 
-/** Gives no advice to create the context, because an erased id cannot be used again. */
+/** Gives no advice to create the context, because a PUT fails on an id that is taken. */
 export function contextNotFound(id: string): ApiError {
-  return new ApiError('context_not_found', `There is no context ${quotedId(id)}. It was erased, or never created.`);
+  return new ApiError('context_not_found', `There is no context ${quotedId(id)}. It was erased, never created, or its fork or restore is unfinished.`);
 }
 
 /** For an id that is known to be unused. */
@@ -26,7 +26,7 @@ function contextNotCreated(id: string): ApiError {
   return new ApiError('context_not_found', `There is no context ${quotedId(id)}. Create it with PUT /v1/contexts/:id first.`);
 }
 
-/** For a reader who has found no visible context. An id with a header is taken, so a PUT would fail. */
+/** For a reader who has found no visible context. An id with a header is taken. */
 export function contextAbsent(id: string, header: ContextHeader | undefined): ApiError {
   return header === undefined ? contextNotCreated(id) : contextNotFound(id);
 }

@@ -115,6 +115,7 @@ test('a 404 advises no PUT to an id that an unfinished restore holds', async () 
   for (const method of ['GET', 'DELETE'] as const) {
     const response = await app.inject({ method, url: '/v1/contexts/held' });
     assert.equal(response.statusCode, 404);
+    assert.match(response.body, /restore is unfinished/);
     assert.doesNotMatch(response.body, /PUT/);
   }
 });
