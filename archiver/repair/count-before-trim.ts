@@ -91,7 +91,10 @@ export class MissingRows {
   }
 }
 
-/** The messages that the nodes have, and a range of its own for each edited one. */
+/**
+ * The messages that the nodes have, and a range of its own for each flushed edit. A later edit is
+ * not missing but pending, and the state machine deletes no message that has one (archive-marks.ts).
+ */
 async function hotRanges(rows: Rows, { context, upto }: Upto): Promise<MessageRange[]> {
   const header = rows.header(context);
   if (!isVisible(header)) return [];
@@ -105,7 +108,7 @@ async function hotRanges(rows: Rows, { context, upto }: Upto): Promise<MessageRa
     // Another leader may have made it cold meanwhile.
     if (isCold(rows.header(context))) break;
     const row = decodeMessageRow(rows.get('message', context, seq));
-    if (row?.edit && !row.isErased)
+    if (row?.edit && !row.isErased && row.edit.version <= header.archivedVersion)
       ranges.push({ context, from: seq, end: seq + 1, editedVersion: row.edit.version });
   }
   return ranges;

@@ -73,7 +73,7 @@ test('a rewrite ends if an erasure overtakes it', async () => {
   await assert.rejects(Array.fromAsync(rewrite('c', {} as never, options as never)), StaleProof);
 });
 
-test('an edited message counts only with its edit', async () => {
+test('an edited message counts only with its edit, once that is flushed', async () => {
   const { rows, world, mustStay } = setUp();
   rows.run({
     type: 'edit',
@@ -81,11 +81,13 @@ test('an edited message counts only with its edit', async () => {
     ...removalOf(2),
     message: message('user', [text('New')]),
   });
+  const whole = { context: 'c', from: 1, end: 3, editedVersion: 0 };
   await mustStay(2);
-  assert.deepEqual(world.asked, [
-    { context: 'c', from: 1, end: 3, editedVersion: 0 },
-    { context: 'c', from: 2, end: 3, editedVersion: 4 },
-  ]);
+  assert.deepEqual(world.asked, [whole]);
+  const acks = [{ context: 'c', upto: 3, version: 4, configRevision: 0 }];
+  rows.run({ type: 'ack_archived', context: 'c', acks, tailKeep: 3 });
+  await mustStay(2);
+  assert.deepEqual(world.asked, [whole, { context: 'c', from: 2, end: 3, editedVersion: 4 }]);
 });
 
 const manifest = await encodeImage([], async () => undefined);
