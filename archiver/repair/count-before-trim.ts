@@ -55,7 +55,10 @@ export class MissingRows {
     for (const each of wanted) ranges.push(await hotRanges(rowsOf(each.context), each));
     const all = ranges.flat();
     const lacking = new Set(all.length === 0 ? [] : await count(all));
-    for (const context of lacking) this.add(context);
+    for (const context of lacking) {
+      // A purge during the count has rightly deleted its rows.
+      if (isVisible(rowsOf(context).header(context))) this.add(context);
+    }
     this.#dropSettled();
     const mustStay = (context: string): boolean =>
       lacking.has(context) || this.#due.has(context) || this.#inGrace.has(context);

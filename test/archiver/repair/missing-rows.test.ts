@@ -54,6 +54,14 @@ test('messages that were written again stay for a grace of their own', async () 
   assert.equal(await mustStay(), false);
 });
 
+test('a context that is purged during the count is not reported as missing', async () => {
+  const { rows, world, missing, mustStay } = setUp();
+  world.lacking = ['c'];
+  const counted = mustStay();
+  rows.run({ type: 'purge', context: 'c' });
+  assert.deepEqual([await counted, missing.areDue], [true, false]);
+});
+
 test('a rewrite that fails stays due', async () => {
   const { world, missing } = setUp();
   world.isRefused = true;
