@@ -1,6 +1,8 @@
 /** An operator turns recall by meaning on, changes its model, and turns it off. Each test builds on the one before. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import pg from 'pg';
+import { documentedCode } from '../../sdk/package.ts';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
 import { queryOnce } from '../../support/postgres/postgres.ts';
 import { until } from '../../support/processes.ts';
@@ -30,6 +32,24 @@ async function untilAllAre(condition: string): Promise<void> {
   await site.untilRows(`SELECT FROM message_vectors HAVING bool_and(${condition})`);
   await embedded('old');
   assert.match(await firstByMeaning('old', ABOUT_DOG), /Rex/);
+}
+
+/** Runs `sql` while another transaction takes its locks in the order of an erasure. */
+async function besideAnErasure(sql: string): Promise<void> {
+  const erasure = new pg.Client(url);
+  await erasure.connect();
+  try {
+    await erasure.query('BEGIN; LOCK messages IN ROW EXCLUSIVE MODE');
+    const goOn = async (): Promise<void> => {
+      await site.untilRows(
+        `SELECT FROM pg_locks WHERE relation = 'messages'::regclass AND NOT granted`,
+      );
+      await erasure.query('LOCK contexts, message_vectors IN ROW EXCLUSIVE MODE; COMMIT');
+    };
+    await Promise.all([query(sql), goOn()]);
+  } finally {
+    await erasure.end();
+  }
 }
 
 test('without the setting, nothing is sent or created', async () => {
@@ -104,7 +124,9 @@ test('without the setting, vectors still go with their messages, and the tables 
   await send('/contexts/deleted/messages/1?erase=true', 'DELETE');
   await site.archived('deleted');
   assert.deepEqual(await seqsWithVector('deleted'), []);
-  await query('DROP TABLE message_vectors, fastpaca_unembedded, fastpaca_embedding CASCADE');
+  const drop = documentedCode('docs/recall.md', 'sql').find((code) => code.includes('DROP TABLE'));
+  await besideAnErasure(drop ?? assert.fail());
+  assert.deepEqual(await query(`SELECT FROM pg_class WHERE relname = 'message_vectors'`), []);
   await say('later', ['Still archived.']);
   await site.archived('later');
 });
