@@ -31,6 +31,7 @@ SELECT (SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname 
   (SELECT format('GRANT USAGE ON SCHEMA %s TO %I', extnamespace::regnamespace, current_user) FROM pg_extension
     WHERE extname = 'vector' AND NOT has_schema_privilege(extnamespace, 'USAGE')) AS "missingGrant",
   EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('messages') AND tgname = 'outdate_vectors')
+    AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('contexts') AND tgname = 'list_undeleted')
     AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('message_vectors') AND attname = 'embedding') AS "hasTables"`;
 
 /** In the archive's own schema, pgvector would keep a plain role from restoring a dump. */

@@ -34,22 +34,24 @@ async function untilAllAre(condition: string): Promise<void> {
   assert.match(await firstByMeaning('old', ABOUT_DOG), /Rex/);
 }
 
-/** Runs `sql` while another transaction takes its locks in the order of an erasure. */
-async function besideAnErasure(sql: string): Promise<void> {
-  const erasure = new pg.Client(url);
-  await erasure.connect();
+/** Runs the manual's SQL while another transaction locks the table `first`, and then `others`. */
+async function dropTablesBeside(first: string, others: string): Promise<void> {
+  const drop = documentedCode('docs/recall.md', 'sql').find((code) => code.includes('DROP TABLE'));
+  const writer = new pg.Client(url);
+  await writer.connect();
   try {
-    await erasure.query('BEGIN; LOCK messages IN ROW EXCLUSIVE MODE');
+    await writer.query(`BEGIN; LOCK ${first} IN ROW EXCLUSIVE MODE`);
     const goOn = async (): Promise<void> => {
       await site.untilRows(
-        `SELECT FROM pg_locks WHERE relation = 'messages'::regclass AND NOT granted`,
+        `SELECT FROM pg_locks WHERE relation = '${first}'::regclass AND NOT granted`,
       );
-      await erasure.query('LOCK contexts, message_vectors IN ROW EXCLUSIVE MODE; COMMIT');
+      await writer.query(`LOCK ${others} IN ROW EXCLUSIVE MODE; COMMIT`);
     };
-    await Promise.all([query(sql), goOn()]);
+    await Promise.all([query(drop ?? assert.fail()), goOn()]);
   } finally {
-    await erasure.end();
+    await writer.end();
   }
+  assert.deepEqual(await query(`SELECT FROM pg_class WHERE relname = 'message_vectors'`), []);
 }
 
 test('without the setting, nothing is sent or created', async () => {
@@ -119,14 +121,30 @@ test('vectors return after a TRUNCATE, and after their table is dropped', async 
   }
 });
 
-test('without the setting, vectors still go with their messages, and the tables can be dropped', async () => {
+test('the tables are made again after a drop that stopped halfway', async () => {
+  await query('DROP FUNCTION fastpaca_list_undeleted CASCADE');
+  await site.untilRows(`SELECT FROM pg_trigger WHERE tgname = 'list_undeleted'`);
+  await untilAllAre('true');
+});
+
+test('without the setting, vectors still go with their messages', async () => {
+  await embedded('deleted');
   await restartWith('');
   await send('/contexts/deleted/messages/1?erase=true', 'DELETE');
   await site.archived('deleted');
   assert.deepEqual(await seqsWithVector('deleted'), []);
-  const drop = documentedCode('docs/recall.md', 'sql').find((code) => code.includes('DROP TABLE'));
-  await besideAnErasure(drop ?? assert.fail());
-  assert.deepEqual(await query(`SELECT FROM pg_class WHERE relname = 'message_vectors'`), []);
+});
+
+test('the tables can be dropped beside a flush', async () => {
+  await dropTablesBeside('contexts', 'messages, fastpaca_unembedded');
   await say('later', ['Still archived.']);
   await site.archived('later');
+});
+
+test('the tables can be dropped beside an erasure, and the drop can be repeated', async () => {
+  await restartWith('second');
+  await untilAllAre('true');
+  await restartWith('');
+  await dropTablesBeside('messages', 'contexts, message_vectors');
+  await dropTablesBeside('messages', 'contexts');
 });
