@@ -96,7 +96,8 @@ export class MissingRows {
 
 /**
  * The messages that the nodes have, and a range of its own for each flushed edit. A later edit is
- * not missing but pending, and the state machine deletes no message that has one (archive-marks.ts).
+ * not missing but pending. Its message stays on the nodes: trim-queue.ts ends the trim before the
+ * edits that it sees, and the state machine guards those that come after (archive-marks.ts).
  */
 async function hotRanges(rows: Rows, { context, upto }: Upto): Promise<MessageRange[]> {
   const header = rows.header(context);
