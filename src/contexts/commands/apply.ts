@@ -218,7 +218,10 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   }
   if (command.type === 'attach' && header.restoring !== undefined) return refuse('context_exists');
   if (command.type === 'attach' && (header.status === 'active' || header.status === 'copying')) return attach(rows, header, stampMs, command);
-  if (header.status === 'copying') return command.type === 'put' || command.type === 'append' ? refuse('context_exists') : answer({ ok: false, code: 'context_not_found', isTaken: true });
+  if (header.status === 'copying') {
+    if (command.type === 'put' || command.type === 'append') return refuse('context_exists');
+    return answer({ ok: false, code: 'context_not_found', isTaken: true });
+  }
   const config = rows.config(context);
   if (isPurged || config === undefined) return refuse('context_purged');
   const target: Target = { rows, context, header, config, stampMs, format, commandFormat };
