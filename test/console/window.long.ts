@@ -175,7 +175,8 @@ describe('the pages of windows and calls', () => {
     await browser.inAllViews('window-long', '#/conversations/long/window', async (page) => {
       const fold = page.getByRole('button', { name: 'left out' });
       await fold.click();
-      await page.getByRole('button', { name: /^[\d,]+ user Message/ }).first().waitFor();
+      // The opened messages make the page longer, so its end moves when they arrive.
+      await page.locator('.line.unsent').first().waitFor();
       assert.ok((await page.getByRole('listitem').count()) < 100);
       await page.mouse.wheel(0, 1_000_000);
       await page.getByText(`Message ${LONG} of a long conversation.`).waitFor();
