@@ -2,8 +2,13 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { attempt, blocksOf, run, spanOf } from '../../docs/procedures.ts';
-import { ABOUT_DOG, PUPPY, startPostgres, startSite } from '../../models/meaning/site.ts';
-import { documentedCode } from '../../sdk/package.ts';
+import {
+  ABOUT_DOG,
+  documentedDrop,
+  PUPPY,
+  startPostgres,
+  startSite,
+} from '../../models/meaning/site.ts';
 import { pgvectorBin, startEmbeddings } from '../../support/model/embeddings.ts';
 import { queryOnce } from '../../support/postgres/postgres.ts';
 import { until } from '../../support/processes.ts';
@@ -96,8 +101,7 @@ test('an archive with pgvector in its own schema, as 0.4.0 made it, works and mo
 test('an archive whose meaning was turned off moves to a database without pgvector', async () => {
   node.env['FASTPACA_EMBEDDING_MODEL'] = '';
   await node.restart('SIGTERM');
-  const drop = documentedCode('docs/recall.md', 'sql').find((code) => code.includes('DROP TABLE'));
-  await query(drop ?? assert.fail());
+  await query(documentedDrop());
   await asSuperuser(spanOf('DROP EXTENSION', 'recall'));
   await createDatabase('third');
   await moveTo('third', blocksOf('Move the archive')[0]);

@@ -2,11 +2,10 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import pg from 'pg';
-import { documentedCode } from '../../sdk/package.ts';
 import { startEmbeddings } from '../../support/model/embeddings.ts';
 import { queryOnce } from '../../support/postgres/postgres.ts';
 import { until } from '../../support/processes.ts';
-import { ABOUT_DOG, PUPPY, SMALL_TALK, startPostgres, startSite } from './site.ts';
+import { ABOUT_DOG, documentedDrop, PUPPY, SMALL_TALK, startPostgres, startSite } from './site.ts';
 
 const OFF = { FASTPACA_EMBEDDING_MODEL: '' };
 const model = await startEmbeddings();
@@ -36,7 +35,6 @@ async function untilAllAre(condition: string): Promise<void> {
 
 /** Runs the manual's SQL while another transaction locks the table `first`, and then `others`. */
 async function dropTablesBeside(first: string, others: string): Promise<void> {
-  const drop = documentedCode('docs/recall.md', 'sql').find((code) => code.includes('DROP TABLE'));
   const writer = new pg.Client(url);
   await writer.connect();
   try {
@@ -47,7 +45,7 @@ async function dropTablesBeside(first: string, others: string): Promise<void> {
       );
       await writer.query(`LOCK ${others} IN ROW EXCLUSIVE MODE; COMMIT`);
     };
-    await Promise.all([query(drop ?? assert.fail()), goOn()]);
+    await Promise.all([query(documentedDrop()), goOn()]);
   } finally {
     await writer.end();
   }

@@ -1,6 +1,7 @@
 /** Nodes with an embedding model and a Postgres with pgvector, until the file ends. */
 import assert from 'node:assert/strict';
 import { after } from 'node:test';
+import { documentedCode } from '../../sdk/package.ts';
 import { pgvectorBin } from '../../support/model/embeddings.ts';
 import { PostgresServer } from '../../support/postgres/postgres.ts';
 import { call, startCluster, until } from '../../support/processes.ts';
@@ -95,4 +96,10 @@ export async function startSite(
 
   const waits = { untilRows, archived, embedded, untilJobFails };
   return { cluster, send, say, seqsWithVector, recall, firstByMeaning, ...waits };
+}
+
+/** The manual's SQL that drops the tables of vectors. */
+export function documentedDrop(): string {
+  const drop = documentedCode('docs/recall.md', 'sql').find((code) => code.includes('DROP TABLE'));
+  return drop ?? assert.fail('docs/recall.md lacks DROP TABLE');
 }
