@@ -33,6 +33,13 @@ async function untilAllAre(condition: string): Promise<void> {
   assert.match(await firstByMeaning('old', ABOUT_DOG), /Rex/);
 }
 
+/** Leaves the node without a model, as an operator does before a drop. */
+async function createTablesAgain(): Promise<void> {
+  await restartWith('second');
+  await untilAllAre('true');
+  await restartWith('');
+}
+
 /** Runs the manual's SQL while another transaction locks the table `first`, and then `others`. */
 async function dropTablesBeside(first: string, others: string): Promise<void> {
   const writer = new pg.Client(url);
@@ -45,7 +52,9 @@ async function dropTablesBeside(first: string, others: string): Promise<void> {
       );
       await writer.query(`LOCK ${others} IN ROW EXCLUSIVE MODE; COMMIT`);
     };
-    await Promise.all([query(documentedDrop()), goOn()]);
+    // Without its timeouts, only a deadlock fails the drop, however slow the machine is.
+    const patientDrop = documentedDrop().replaceAll(/SET LOCAL lock_timeout.*?;/g, '');
+    await Promise.all([query(patientDrop), goOn()]);
   } finally {
     await writer.end();
   }
@@ -133,16 +142,30 @@ test('without the setting, vectors still go with their messages', async () => {
   assert.deepEqual(await seqsWithVector('deleted'), []);
 });
 
+for (const table of ['contexts', 'messages']) {
+  test(`the drop gives up behind a dump of ${table}, so that flushes go on`, async (t) => {
+    const dump = new pg.Client(url);
+    await dump.connect();
+    t.after(() => dump.end());
+    await dump.query(`BEGIN; LOCK ${table} IN ACCESS SHARE MODE`);
+    await assert.rejects(
+      query(`SET statement_timeout = '30s'; ${documentedDrop()}`),
+      /lock timeout/,
+    );
+    await say(`beside-${table}`, ['Still archived.']);
+    await site.archived(`beside-${table}`);
+  });
+}
+
 test('the tables can be dropped beside a flush', async () => {
+  await createTablesAgain();
   await dropTablesBeside('contexts', 'messages, fastpaca_unembedded');
   await say('later', ['Still archived.']);
   await site.archived('later');
 });
 
 test('the tables can be dropped beside an erasure, and the drop can be repeated', async () => {
-  await restartWith('second');
-  await untilAllAre('true');
-  await restartWith('');
+  await createTablesAgain();
   await dropTablesBeside('messages', 'contexts, message_vectors');
   await dropTablesBeside('messages', 'contexts');
 });
