@@ -10,7 +10,6 @@ updates:
     groups:
       minor:
         update-types: [minor, patch]
-  # The image's Node must be that of package.json: a test fails until both are raised.
   - package-ecosystem: docker
     directories: [/, /.github]
     schedule:

@@ -33,7 +33,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - name: Check the tag
         if: github.event_name == 'push'
         run: |
@@ -76,8 +76,7 @@ jobs:
     steps:
       - uses: actions/setup-node@v6
         with:
-          # Its npm is newer than 11.5.1, the first that has trusted publishing.
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - uses: actions/download-artifact@v7
         with:

@@ -38,7 +38,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - name: Install kind, kubectl, Helm and SeaweedFS
         run: |
@@ -78,7 +78,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: npm ci
       - name: Install bubblewrap, and allow its namespaces
         run: |

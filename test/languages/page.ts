@@ -51,7 +51,7 @@ export async function startSite(language: 'go' | 'java') {
 function goEnvironment(): Record<string, string> {
   const modules = installed('oapi-codegen', join(TOOLS, 'go-modules'));
   return {
-    PATH: `${dirname(tool('go', 'go'))}:${modules}/bin:/usr/bin:/bin`,
+    PATH: `${dirname(tool('go'))}:${modules}/bin:/usr/bin:/bin`,
     GOPATH: modules,
     GOCACHE: join(modules, 'cache'),
     GOFLAGS: '-trimpath',

@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 
 export const TOOLS = '/opt/fastpaca-test-tools';
-const SYSTEM = ['/usr/sbin', '/usr/bin', ...(process.env['PATH'] ?? '').split(delimiter)];
+const SYSTEM = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/usr/bin'];
 
 /** Path of a program of the system, or of one in a conda-forge folder of install.sh. */
 export function tool(name: string, folder?: string): string {

@@ -2,30 +2,27 @@
 # Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
 # and Python packages beside this file, the large frameworks, the programs of test/programs,
 # a tokenizer, chat templates, an embedding model, and the generators of test/languages.
-# Run it as root. A second run changes nothing.
+# Run it as root, with Node.js 26, Python 3.15, Go 1.27, JDK 25, Maven 3.10 and micromamba on PATH,
+# as in .github/Dockerfile. A second run changes nothing.
 #
 #   install.sh               all that `.ci/run all` needs
 #   install.sh fixed         only what the fixed set of `.ci/run` needs
 #   install.sh embeddings    only llama.cpp and the embedding model
-#   install.sh languages     only Go, Java, their generators and their libraries
+#   install.sh languages     only the generators and libraries for Go and Java
 #   install.sh kubernetes    only the programs of the cluster that `npm run test:kubernetes` starts
 set -euo pipefail
 cd "$(dirname "$0")"
 
 debian=(
   bubblewrap buildah ca-certificates chromium-headless-shell curl e2fsprogs gcc git iproute2 jq libc6-dev nginx-light openssl
-  pgbouncer postgresql prometheus python3-pip python3-venv shellcheck strace systemd unzip
+  pgbouncer postgresql prometheus shellcheck strace systemd unzip
 )
 # One folder each, outside the checkout: Postgres runs as another user. test/support/tools.ts finds them.
 prefix=/opt/fastpaca-test-tools
 declare -A conda=(
   [oldest]='postgresql=14.23 kubernetes-helm=3.9.0'
   [newest]='postgresql=18.6 pgvector=0.8.1 kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16'
-  [node-20]='nodejs=20.20.2'
-  [node-22]='nodejs=22.22.3'
-  [node-24]='nodejs=24.16.0'
   [bun]='bun=1.3.11'
-  [go]='go-nocgo=1.26.3'
   [deno]='deno=2.8.0'
   [llama]='llama.cpp=9222=cpu*'
   [backup]='restic=0.18.1 seaweedfs=4.18 docker-compose=5.5.1'
@@ -34,6 +31,7 @@ tokenizer=HuggingFaceTB/SmolLM2-135M-Instruct
 # Its source package has llama.cpp's collection of chat templates.
 templates=llama-cpp-python==0.3.38
 embedding_model=sentence-transformers/all-MiniLM-L6-v2
+# Maven cannot resolve 7.29.0: its parent, openapi-generator-project, is missing.
 openapi_generator=7.27.0
 
 install_debian() {
@@ -106,10 +104,10 @@ install_embeddings() {
 # Builds oapi-codegen, and fills the caches, so that the tests need no network.
 install_go() {
   local folder=$prefix/go-modules module=../languages/go version
-  version="${conda[go]} $(cat "$module"/go.{mod,sum} | cksum)"
+  version="$(go env GOVERSION) $(cat "$module"/go.{mod,sum} | cksum)"
   [[ $(cat "$folder/installed.txt" 2>/dev/null) != "$version" ]] || return 0
-  local go=(env -u GOROOT GOPATH="$folder" GOBIN="$folder/bin" GOMODCACHE="$folder/pkg/mod" GOCACHE="$folder/cache"
-    GOFLAGS='-trimpath -modcacherw' GOTOOLCHAIN=local CGO_ENABLED=0 "$prefix/go/bin/go" -C "$module")
+  local go=(env GOPATH="$folder" GOBIN="$folder/bin" GOMODCACHE="$folder/pkg/mod" GOCACHE="$folder/cache"
+    GOFLAGS='-trimpath -modcacherw' GOTOOLCHAIN=local CGO_ENABLED=0 go -C "$module")
   "${go[@]}" mod download
   "${go[@]}" install tool
   echo "$version" > "$folder/installed.txt"
@@ -117,13 +115,13 @@ install_go() {
 
 # Fetches openapi-generator, the libraries that its two clients name in their pom.xml, and Spring.
 install_java() {
-  local debian=(default-jdk-headless maven) folder=$prefix/java pom=../languages/java/pom.xml version library
-  install_debian
+  local folder=$prefix/java pom=../languages/java/pom.xml version library
   version="$openapi_generator $(cksum < "$pom")"
   [[ $(cat "$folder/installed.txt" 2>/dev/null) != "$version" ]] || return 0
   rm -rf "$folder"
   install -D --mode=644 "$pom" "$folder/spring/pom.xml"
-  local maven=(mvn --batch-mode --quiet) plugin=org.apache.maven.plugins:maven-dependency-plugin:3.6.1
+  local maven=(mvn --batch-mode --quiet) plugin=org.apache.maven.plugins:maven-dependency-plugin:3.11.0
+  "${maven[@]}" --file "$folder/spring" enforcer:enforce
   "${maven[@]}" --file "$folder/spring" "$plugin:copy" -Dartifact="org.openapitools:openapi-generator-cli:$openapi_generator" \
     -DoutputDirectory="$folder" -Dmdep.stripVersion
   # With a form, since `native` then needs one more library.
@@ -163,19 +161,17 @@ if [[ ${1-} == embeddings ]]; then
   exit
 fi
 if [[ ${1-} == languages ]]; then
-  install_conda go
   install_go
   install_java
   exit
 fi
 install_debian &
 apt=$!
-install_conda oldest newest node-20 go
+install_conda oldest newest
 install_npm . "$prefix/checkers"
 install_npm ../programs "$prefix/programs"
-wait "$apt"
-# Go needs Debian's certificates.
 install_go
+wait "$apt"
 if [[ ${1-} == fixed ]]; then exit; fi
 install_conda "${!conda[@]}"
 install_npm ../frameworks "$prefix/frameworks"

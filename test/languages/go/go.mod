@@ -1,12 +1,12 @@
 // The tests add the folders fastpaca and gateway, whose imports these requirements cover.
 module languages
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen
 
 require (
-	github.com/oapi-codegen/runtime v1.10.1
+	github.com/oapi-codegen/runtime v1.11.1
 	github.com/openai/openai-go/v3 v3.111.0
 )
 
