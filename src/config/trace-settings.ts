@@ -1,5 +1,5 @@
 /**
- * Checks the standard OTEL_* variables, which the SDK then reads from the environment. Platforms set
+ * Checks the standard OTEL_* variables, which tracing then reads from the environment. Platforms set
  * them for all their programs at once, so an unsupported value is a warning and counts as unset.
  * The SDK itself would ignore most of them silently, or log them with their secrets.
  */

@@ -44,6 +44,8 @@ export function createDispatcher({ timeoutMs, isInProcess }: ConnectionSettings)
     headersTimeout: timeoutMs,
     bodyTimeout: timeoutMs,
     maxResponseSize: ANSWER_BYTES_MAX,
+    // Over HTTP/2, one broken connection would end all running answers.
+    allowH2: false,
   };
   if (isInProcess === true || !followsProxy()) return new Agent(limits);
   return new EnvHttpProxyAgent({

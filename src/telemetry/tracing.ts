@@ -10,8 +10,8 @@ import { getNumberFromEnv, getStringFromEnv, parseKeyPairsIntoRecord, W3CTraceCo
 import { OTLPTraceExporter as JsonExporter } from '@opentelemetry/exporter-trace-otlp-http';
 import { OTLPTraceExporter as ProtobufExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { resourceFromAttributes } from '@opentelemetry/resources';
-import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
-import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace-base';
+import { BatchSpanProcessor, ParentBasedSampler, TraceIdRatioBasedSampler, TracerProvider } from '@opentelemetry/sdk-trace';
+import type { Sampler, SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace';
 import type { StateMachine } from '../../raft/ports.ts';
 import { within } from '../base/pause.ts';
 import type { Logger } from './log.ts';
@@ -48,7 +48,7 @@ const CONTEXT_BYTES = 25;
 
 /** Callers end every span exactly once. */
 export class OtlpTraces {
-  private readonly provider: BasicTracerProvider;
+  private readonly provider: TracerProvider;
   private readonly tracer: Tracer;
   private readonly propagator = new W3CTraceContextPropagator();
   private readonly current = new AsyncLocalStorage<Span>();
@@ -56,13 +56,14 @@ export class OtlpTraces {
   private applyStarted = 0;
   private applyEnded = 0;
 
-  /** The SDK reads the sampler and the options of the export from the environment; see config/trace-settings.ts. */
+  /** The sampler and the options of the export come from the environment; see config/trace-settings.ts. */
   constructor(url: string, options: TraceOptions) {
     // The SDK's detector would drop all attributes if one has more than 255 characters.
     const attributes = parseKeyPairsIntoRecord(getStringFromEnv('OTEL_RESOURCE_ATTRIBUTES'));
     const service = getStringFromEnv('OTEL_SERVICE_NAME')?.trim() ?? attributes['service.name'] ?? 'fastpaca';
-    this.provider = new BasicTracerProvider({
+    this.provider = new TracerProvider({
       resource: resourceFromAttributes({ 'service.instance.id': options.node, ...attributes, 'service.name': service }),
+      sampler: createSampler(),
       spanProcessors: [createExportQueue(url, options)],
     });
     this.tracer = this.provider.getTracer('fastpaca');
@@ -125,6 +126,14 @@ export class OtlpTraces {
   }
 }
 
+function createSampler(): Sampler {
+  const name = getStringFromEnv('OTEL_TRACES_SAMPLER') ?? 'parentbased_always_on';
+  let ratio = name.endsWith('always_off') ? 0 : 1;
+  if (name.endsWith('traceidratio')) ratio = getNumberFromEnv('OTEL_TRACES_SAMPLER_ARG') ?? 1;
+  const root = new TraceIdRatioBasedSampler(ratio);
+  return name.startsWith('parentbased_') ? new ParentBasedSampler({ root }) : root;
+}
+
 /** The SDK's batch processor, with a count and a log line for the spans that it would lose silently. */
 function createExportQueue(url: string, { logger, counters }: TraceOptions): SpanProcessor {
   const exporter = getStringFromEnv('OTEL_EXPORTER_OTLP_TRACES_PROTOCOL') === 'http/protobuf' ? new ProtobufExporter({ url }) : new JsonExporter({ url });
@@ -147,7 +156,7 @@ function createExportQueue(url: string, { logger, counters }: TraceOptions): Spa
     },
     shutdown: () => exporter.shutdown(),
   };
-  const batches = new BatchSpanProcessor(counting, { maxQueueSize });
+  const batches = new BatchSpanProcessor({ exporter: counting, maxQueueSize, scheduledDelayMillis: getNumberFromEnv('OTEL_BSP_SCHEDULE_DELAY') ?? 0 });
   return {
     onStart: (span, parent) => batches.onStart(span, parent),
     onEnd(span) {

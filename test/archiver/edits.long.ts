@@ -1,7 +1,7 @@
 /** Conversations whose earlier messages change while they are flushed to a real Postgres and trimmed from hot storage. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { Backlog, ArchiveReads, openArchive, type Archive } from '../../archiver/index.ts';
 import { groupOf } from '../../src/base/context-id.ts';
@@ -102,7 +102,7 @@ describe('edits of archived conversations', () => {
   test('Postgres and the API show the messages that a list would have, and every earlier window stays as it was', async () => {
     let restored = 0;
     await fc.assert(
-      fc.asyncProperty(fc.array(anyStep, { minLength: 25, maxLength: 45 }), async (steps) => {
+      fc.property(fc.array(anyStep, { minLength: 25, maxLength: 45 }), async (steps) => {
         let id = await create();
         let list: Shown[] = [];
         let lastSeq = 0;

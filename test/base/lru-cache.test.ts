@@ -1,15 +1,15 @@
 /** The LRU cache against a model: a list in the order of use. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { LruCache } from '../../src/base/lru-cache.ts';
 
 const SIZE_MAX = 20;
 const step = fc.record({ what: fc.constantFrom('keep', 'keep', 'get', 'grow', 'delete', 'clear'), context: fc.constantFrom('a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'), size: fc.integer({ min: 1, max: 12 }) });
 
-it('evicts the least recently used values, and only to make room', () => {
-  fc.assert(
+it('evicts the least recently used values, and only to make room', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200, size: 'max' }), (steps) => {
       const cache = new LruCache<{ size: number }>(SIZE_MAX, (value) => value.size);
       let model: { context: string; value: { size: number }; counted: number }[] = [];

@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import { gzipSync, zstdCompressSync } from 'node:zlib';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ExactNumber, openBytes } from '../../cli/src/files/index.ts';
 import { ROOT } from '../support/programs.ts';
 import { SEED } from '../support/seed.ts';
@@ -96,7 +96,7 @@ test('broken JSON is refused with its line and cause', async () => {
 
 test('edited JSON is read as JSON.parse reads it, or refused without a crash', async () => {
   const edit = fc.constantFrom('', ...'"\\,:[]{}-. x'.split(''));
-  const property = fc.asyncProperty(fc.json(), fc.nat(), edit, async (json, position, insert) => {
+  const property = fc.property(fc.json(), fc.nat(), edit, async (json, position, insert) => {
     const at = position % json.length;
     const text = `{"a":${json.slice(0, at)}${insert}${json.slice(at + (position % 2))}}`;
     const found = await values(text).catch((error: Error) => assert.equal(error.name, 'CliError'));

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { changedConf, LEAVE_JOINT } from '../../raft/confchange.ts';
 import { ConfChangeType, type ConfState, type GroupId, type NodeId, type RaftStatus, type ReplicaId } from '../../raft/types.ts';
@@ -333,14 +333,14 @@ describe('plan', () => {
     assert.equal(model.topology.epoch, epoch);
   });
 
-  it('any sequence of joins, deaths, returns, wipes, damage and drains converges and keeps every quorum it can', () => {
+  it('any sequence of joins, deaths, returns, wipes, damage and drains converges and keeps every quorum it can', async () => {
     const event = fc.record({
       kind: fc.constantFrom('join', 'down', 'dead', 'back', 'wipe', 'damage', 'drain', 'undrain', 'remove', 'zone', 'round', 'round'),
       node: fc.constantFrom(...NAMES),
       group: fc.nat(TOPOLOGY_GROUP),
       rounds: fc.nat(12),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(1, 3, 4, 5), fc.array(event, { maxLength: 14 }), fc.nat(1000), (size, events, seed) => {
         const model = new Model(size);
         for (const event of events) happen(model, event);
@@ -465,9 +465,9 @@ describe('leaders', () => {
     await api.transfer(0, active);
   });
 
-  it('come out even from any start, where every node can lead enough, and move no more than needed', () => {
-    fc.assert(
-      fc.property(fc.integer({ min: 3, max: 7 }), fc.infiniteStream(fc.nat(1000)), (count, numbers) => {
+  it('come out even from any start, where every node can lead enough, and move no more than needed', async () => {
+    await fc.assert(
+      fc.property(fc.integer({ min: 3, max: 7 }), fc.iterator(fc.nat(1000), { minLength: Infinity }), (count, numbers) => {
         const nodes = NAMES.slice(0, count);
         const pick = (below: number): number => Number(numbers.next().value) % below;
         const candidates = Array.from({ length: 60 }, (_, group) => RENDEZVOUS.order(nodes.map((name) => ({ name })), group).slice(0, 3));

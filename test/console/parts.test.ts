@@ -1,7 +1,7 @@
 /** Parts of the console that need no browser: messages of every layout, the places of rows, and the archive's health. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { callsByAnswer } from '../../console/conversations/answer-calls.ts';
 import { linesOf } from '../../console/conversations/data-lines.ts';
@@ -153,9 +153,9 @@ test('a model call belongs to the answer that it has led to', () => {
   for (const [name, call, seq] of cases) assert.deepEqual([...callsByAnswer([call as never], contents).keys()], [seq], name);
 });
 
-test('rows are found by their place, whatever their heights', () => {
+test('rows are found by their place, whatever their heights', async () => {
   const change = fc.record({ row: fc.nat(999), height: fc.integer({ min: 0, max: 500 }) });
-  fc.assert(fc.property(fc.integer({ min: 1, max: 1000 }), fc.array(change, { maxLength: 50 }), fc.integer({ min: 1, max: 1500 }), (first, changes, then) => {
+  await fc.assert(fc.property(fc.integer({ min: 1, max: 1000 }), fc.array(change, { maxLength: 50 }), fc.integer({ min: 1, max: 1500 }), (first, changes, then) => {
     const heights = new RowHeights();
     heights.count = first;
     for (const { row, height } of changes) if (row < first) heights.set(row, height);

@@ -1,7 +1,7 @@
 /** The archive's marks, who is listed as pending, and trimming: it never takes what a window or a later command reads. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { RESTORED_MS, TRIM_ROWS_MAX, isPending } from '../../src/contexts/records/archive/archive-marks.ts';
 import { ACKS_MAX, COMMAND_FORMAT, decodeMessageRow, inWindow, type ArchiveAck, type Command, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
 import { countOf, forEachSeq } from '../../src/base/seq-ranges.ts';
@@ -295,10 +295,10 @@ class TrimmedRows extends MemoryRows {
 const anyAck = fc.record({ upto: fc.nat(400), version: fc.nat(400), configRevision: fc.nat(5), tailKeep: fc.nat(40) });
 
 describe('under generated conversations', () => {
-  for (const [what, given, mayRestore] of [['', commands, false], [' once what it changes is restored', edits, true], [' and may be erased', fc.array(fc.oneof({ weight: 8, arbitrary: anyEdit }, { weight: 1, arbitrary: anyErasure }), { maxLength: 40, size: 'max' }), true]] as const) it(`nothing tells a trimmed replica from one that keeps all, and nothing it does needs a cold row${what}`, () => {
+  for (const [what, given, mayRestore] of [['', commands, false], [' once what it changes is restored', edits, true], [' and may be erased', fc.array(fc.oneof({ weight: 8, arbitrary: anyEdit }, { weight: 1, arbitrary: anyErasure }), { maxLength: 40, size: 'max' }), true]] as const) it(`nothing tells a trimmed replica from one that keeps all, and nothing it does needs a cold row${what}`, async () => {
     let trims = 0;
     let restored = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(given, fc.array(anyAck, { minLength: 5, maxLength: 30 }), fc.array(anyMessage, { minLength: 1, maxLength: 4 }), fc.integer({ min: 1, max: 400 }), (steps, acks, last, budget) => {
         const whole = new MemoryRows();
         const trimmed = new TrimmedRows();

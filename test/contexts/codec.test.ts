@@ -1,7 +1,7 @@
 /** Commands and rows as bytes: round trips, and bytes that are neither. Tool pairs by their table. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeKeyed, encodeKeyed } from '../../src/contexts/records/idempotency.ts';
 import { type Command, type ContextHeader, type CutRecord, decodeCommand, decodeCompaction, decodeConfig, decodeHeader, decodeMessageRow, encodeCommand, encodeConfig, encodeHeader, encodeMessageRow, ERASED_TABLES, type NewMessage, type PartInfo, PartRole, rowLinks, rowParts, setStamp, stampOf, type WindowState } from '../../src/contexts/index.ts';
 import { decodeAnswers, encodeAnswers } from '../../src/contexts/records/tool-calls.ts';
@@ -176,8 +176,8 @@ const revision: fc.Arbitrary<Revision> = config.chain(({ tokenBudget, triggerRat
 const plain = (value: unknown): unknown => structuredClone(value);
 
 describe('commands as bytes', () => {
-  it('come back as they were', () => {
-    fc.assert(fc.property(command, (given) => assert.deepEqual(plain(decodeCommand(encodeCommand(given, 1))), plain(given))));
+  it('come back as they were', async () => {
+    await fc.assert(fc.property(command, (given) => assert.deepEqual(plain(decodeCommand(encodeCommand(given, 1))), plain(given))));
   });
 
   it('carry their stamp at a fixed place', () => {
@@ -197,8 +197,8 @@ describe('commands as bytes', () => {
     assert.equal(decoded.messages[0]?.partsText.buffer, decoded.messages[1]?.partsText.buffer);
   });
 
-  it('truncated or longer ones are null', () => {
-    fc.assert(
+  it('truncated or longer ones are null', async () => {
+    await fc.assert(
       fc.property(command, (given) => {
         const encoded = encodeCommand(given, 1);
         for (let length = 0; length < Math.min(encoded.length, 600); length++) assert.equal(decodeCommand(encoded.slice(0, length)), null);
@@ -208,8 +208,8 @@ describe('commands as bytes', () => {
     );
   });
 
-  it('damaged ones never throw', () => {
-    fc.assert(
+  it('damaged ones never throw', async () => {
+    await fc.assert(
       fc.property(command, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 6 }), (given, hits) => {
         const encoded = encodeCommand(given, 1);
         for (const [at, value] of hits) encoded[at % encoded.length] = value;
@@ -217,14 +217,14 @@ describe('commands as bytes', () => {
       }),
       { numRuns: 1000 },
     );
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => void decodeCommand(Uint8Array.from([1, 2, 0, 0, 0, 0, 0, 0, 0, 0, ...garbage]))));
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => void decodeCommand(Uint8Array.from([1, 2, 0, 0, 0, 0, 0, 0, 0, 0, ...garbage]))));
   });
 });
 
 describe('rows as bytes', () => {
-  it('messages keep texts, parts and links', () => {
+  it('messages keep texts, parts and links', async () => {
     const link = fc.record({ part: fc.nat(1000), target: fc.integer({ min: -(2 ** 31), max: 2 ** 31 }), targetPart: fc.nat(1000) });
-    fc.assert(
+    await fc.assert(
       fc.property(newMessage, fc.array(link, { maxLength: 5 }), count, count, count, (given, links, version, stampMs, tokens) => {
         const row = decodeMessageRow(encodeMessageRow(given, { version, stampMs, links, windowTokens: tokens, windowCount: 7 })) ?? assert.fail();
         const slice = (start: number, end: number): Uint8Array => row.bytes.slice(start, end);
@@ -247,18 +247,18 @@ describe('rows as bytes', () => {
     assert.equal(textOf(row.bytes, row.partsStart + second.start, row.partsStart + second.end), '{"type":"text","text":"b"}');
   });
 
-  it('headers, configs, cuts, revisions, answers and keyed answers come back as they were', () => {
-    fc.assert(fc.property(cut, (given) => assert.deepEqual(plain(decodeCut(encodeCut(given))), plain(given))));
-    fc.assert(fc.property(revision, (given) => assert.deepEqual(plain(decodeRevision(encodeRevision(given))), plain(given))));
-    fc.assert(fc.property(ascending, (given) => assert.deepEqual(decodeAnswers(encodeAnswers(given)), given)));
-    fc.assert(fc.property(header, (given) => assert.deepEqual(plain(decodeHeader(encodeHeader(given))), plain(given))));
-    fc.assert(fc.property(config, (given) => assert.deepEqual(plain(decodeConfig(encodeConfig(given))), plain(given))));
+  it('headers, configs, cuts, revisions, answers and keyed answers come back as they were', async () => {
+    await fc.assert(fc.property(cut, (given) => assert.deepEqual(plain(decodeCut(encodeCut(given))), plain(given))));
+    await fc.assert(fc.property(revision, (given) => assert.deepEqual(plain(decodeRevision(encodeRevision(given))), plain(given))));
+    await fc.assert(fc.property(ascending, (given) => assert.deepEqual(decodeAnswers(encodeAnswers(given)), given)));
+    await fc.assert(fc.property(header, (given) => assert.deepEqual(plain(decodeHeader(encodeHeader(given))), plain(given))));
+    await fc.assert(fc.property(config, (given) => assert.deepEqual(plain(decodeConfig(encodeConfig(given))), plain(given))));
     const keyed = fc.record({ position: count, stampMs: count, digest: bytes, firstSeq: count, firstVersion: count, tokens: fc.array(count), seqs: fc.array(count), versions: fc.array(count) });
-    fc.assert(fc.property(keyed, (given) => assert.deepEqual(plain(decodeKeyed(encodeKeyed(given))), plain(given))));
+    await fc.assert(fc.property(keyed, (given) => assert.deepEqual(plain(decodeKeyed(encodeKeyed(given))), plain(given))));
   });
 
-  it('garbage is null or a row, never an exception', () => {
-    fc.assert(
+  it('garbage is null or a row, never an exception', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => {
         const row = Uint8Array.from([1, ...garbage]);
         const decoded = decodeMessageRow(row);

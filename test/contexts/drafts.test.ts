@@ -1,7 +1,7 @@
 /** Drafts in the state machine, held against a model that keeps lists. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { readDraft, type Command } from '../../src/contexts/index.ts';
 import { DRAFT_STEP_ROWS_MAX } from '../../src/contexts/commands/drafts.ts';
 import { codeOf, MemoryRows, put, TOMBSTONE } from '../support/contexts-fixture.ts';
@@ -14,9 +14,9 @@ function started(seconds = 0): MemoryRows {
 }
 
 describe('drafts', () => {
-  it('answer any sequence of calls as a model of lists does, and keep the same content', () => {
+  it('answer any sequence of calls as a model of lists does, and keep the same content', async () => {
     const seen = new Set<string>();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(anyDraftCommand, fc.constantFrom(0, 0, 0, 1, 5, 30)), { maxLength: 60, size: 'max' }), fc.boolean(), (steps, isPurged) => {
         const rows = started();
         const model = new DraftsModel();

@@ -1,7 +1,7 @@
 /** Conversations whose earlier messages change, held against a list of messages. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, projected, put, reasoning, result, system, text, textOf, tool, user } from '../support/contexts-fixture.ts';
 import { Log, checkWindow, current, edit, edits, patch, rewind, runRestoring, withId } from './models/edits.ts';
 import { conversations, converse } from './models/conversation.ts';
@@ -12,8 +12,8 @@ import { versionOfSeq } from '../../src/contexts/records/window-history.ts';
 const encoder = new TextEncoder();
 
 describe('generated edits', () => {
-  it('leave the messages that a list would have, true sums, and every earlier window as it was', () => {
-    fc.assert(
+  it('leave the messages that a list would have, true sums, and every earlier window as it was', async () => {
+    await fc.assert(
       fc.property(edits, fc.nat(300), (given, budget) => {
         const rows = new MemoryRows();
         const log = new Log();
@@ -50,15 +50,15 @@ describe('generated edits', () => {
 });
 
 describe('generated votes', () => {
-  it('change no window, neither at once nor after later commands', () => {
-    fc.assert(
-      fc.property(edits, fc.infiniteStream(fc.nat(20)), (given, seqs) => {
+  it('change no window, neither at once nor after later commands', async () => {
+    await fc.assert(
+      fc.property(edits, fc.iterator(fc.nat(20), { minLength: Infinity }), (given, seqs) => {
         const [plain, voted] = [created({ tokenBudget: 300, policy: policy({ limit: 12 }) }), created({ tokenBudget: 300, policy: policy({ limit: 12 }) })];
         const seen = (rows: MemoryRows): unknown => [rows.shown(), rows.head.window.tokens];
         for (const [i, command] of given.entries()) {
           for (const rows of [plain, voted]) rows.run(command);
           const { window } = voted.head;
-          voted.run(patch(seqs.next().value, `{"vote":${i}}`));
+          voted.run(patch(seqs.next().value ?? assert.fail(), `{"vote":${i}}`));
           assert.deepEqual(voted.head.window, window);
           assert.deepEqual(seen(voted), seen(plain), `after command ${i}`);
           checkWindow(voted, `after command ${i}`);
@@ -78,7 +78,7 @@ describe('generated conversations', () => {
   it('of all operations give the messages, windows and streams that lists would have', async () => {
     const counts = new Map<string, number>();
     await fc.assert(
-      fc.asyncProperty(conversations, fc.nat(300), (steps, budget) => converse(steps, budget, counts)),
+      fc.property(conversations, fc.nat(300), (steps, budget) => converse(steps, budget, counts)),
       { numRuns: 8 },
     );
     for (const type of ['append', 'edit', 'compact', 'put', 'usage', 'clear', 'clean', 'undo', 'fork', 'draft_open', 'draft_add', 'draft_finish', 'draft_end', 'refused']) assert.ok(counts.has(type), type);
@@ -86,8 +86,8 @@ describe('generated conversations', () => {
 });
 
 describe('generated rewinds', () => {
-  it('to any message leave true sums and whole pairs', () => {
-    fc.assert(
+  it('to any message leave true sums and whole pairs', async () => {
+    await fc.assert(
       fc.property(edits, (given) => {
         const rows = created({ tokenBudget: 300, policy: policy({ limit: 12 }) });
         for (const command of given) rows.run(command);
@@ -104,8 +104,8 @@ describe('generated rewinds', () => {
 });
 
 describe('generated edits on other replicas', () => {
-  it('give the same bytes, whatever is cached', () => {
-    fc.assert(
+  it('give the same bytes, whatever is cached', async () => {
+    await fc.assert(
       fc.property(edits, (given) => {
         const one = new MemoryRows();
         const others = [new CachingRows(), new CachingRows(0), new CachingRows(2200)];

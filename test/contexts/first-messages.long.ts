@@ -1,7 +1,7 @@
 /** `pin_first_messages`: the user's messages before the first answer stay in every window. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { projectView, windowAt, type NewMessage, type Policy } from '../../src/contexts/index.ts';
 import { pieceAnswer, type Piece } from '../../src/reads/summary-piece.ts';
 import {
@@ -210,7 +210,7 @@ it('explain shows them in the window, and counts them as pinned', () => {
   assert.deepEqual(arithmetic.pinned, { messages: 3, tokens: 130 });
 });
 
-it('in generated conversations, every version has those that fit, now and later', () => {
+it('in generated conversations, every version has those that fit, now and later', async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 300 }), { minLength: 1, maxLength: 5 });
   const move = fc.tuple(fc.constantFrom('turn', 'step', 'step', 'rewind'), fc.nat(200));
   const moves = fc.array(move, { maxLength: 40, size: 'max' });
@@ -245,5 +245,5 @@ it('in generated conversations, every version has those that fit, now and later'
       );
     }
   });
-  fc.assert(property, { numRuns: 100, seed: SEED });
+  await fc.assert(property, { numRuns: 100, seed: SEED });
 });

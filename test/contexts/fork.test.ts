@@ -1,7 +1,7 @@
 /** Forks held against their source: the messages it had, and the window that a rewind of the source would give. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { copyCommand, decodeMessageRow, Removals, windowAt, type Command, type CommandOf, type MessageRow, type NewMessage } from '../../src/contexts/index.ts';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, policy, put, system, textOf, tool, user } from '../support/contexts-fixture.ts';
 import { checkSums, checkWindow, fork, slices } from './models/edits.ts';
@@ -38,8 +38,8 @@ const histories = (anyOf: fc.Arbitrary<NewMessage>): fc.Arbitrary<Command[]> =>
 
 describe('a fork', () => {
   /** `isExact`: the window is that of the source. A copy pairs calls and results again, so reused call ids may be paired otherwise. */
-  const checkForks = (anyOf: fc.Arbitrary<NewMessage>, isExact: boolean): void => {
-    fc.assert(
+  const checkForks = async (anyOf: fc.Arbitrary<NewMessage>, isExact: boolean): Promise<void> => {
+    await fc.assert(
       fc.property(histories(anyOf), fc.nat(), fc.integer({ min: 1, max: 9 }), fc.nat(), (given, anySeq, size, anyRewind) => {
         const source = new MemoryRows();
         for (const command of [put({ tokenBudget: 300, policy: policy({ limit: 12 }) }), ...given]) source.run(command);

@@ -1,7 +1,7 @@
 /** Windows of the past and their explanation: what was live at a version is what is told of it later. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { append, assistant, call, compact, created, explained, MemoryRows, message, policy, put, reasoning, system, text, TOMBSTONE, tool, user, projected } from '../support/contexts-fixture.ts';
 import { checkHistory, commands } from './models/windows.ts';
 import { explain, listCuts, windowAt, type Explanation } from '../../src/contexts/index.ts';
@@ -12,8 +12,8 @@ function lines(of: Explanation): string[] {
 }
 
 describe('generated histories', () => {
-  it('are told at every version as they were live, and explained so', () => {
-    fc.assert(fc.property(commands, fc.nat(120), (given, budget) => void checkHistory(given, budget)), { numRuns: 40 });
+  it('are told at every version as they were live, and explained so', async () => {
+    await fc.assert(fc.property(commands, fc.nat(120), (given, budget) => void checkHistory(given, budget)), { numRuns: 40 });
   });
 });
 

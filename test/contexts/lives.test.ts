@@ -1,7 +1,7 @@
 /** Work that began in one life of a context, or before an erasure, and arrives after it. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   copyCommand,
   encodeConfig,
@@ -98,7 +98,7 @@ test('every kind of change skips, also after an undelete or another restore', ()
   assert.deepEqual([versionOfSeq(deleted, 'c', 1), versionOfSeq(deleted, 'c', 2)], [1, 9]);
 });
 
-test('apart from its versions, a context that skips goes on as the saved one does', () => {
+test('apart from its versions, a context that skips goes on as the saved one does', async () => {
   const property = fc.property(edits, edits, edits, (past, lost, next) => {
     const [saved, rows] = [created(), new CachingRows()];
     for (const command of [put(), ...past]) for (const each of [saved, rows]) each.run(command);
@@ -117,7 +117,7 @@ test('apart from its versions, a context that skips goes on as the saved one doe
     }
     assert.deepEqual(cuts(rows), cuts(saved));
   });
-  fc.assert(property, { numRuns: 15 });
+  await fc.assert(property, { numRuns: 15 });
 });
 
 test('a summary or a fork that read the earlier life is refused', () => {

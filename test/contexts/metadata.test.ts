@@ -1,7 +1,7 @@
 /** Index of contexts by metadata: it always says what the settings say, whatever changes them. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { copyCommand, decodeTerm, metadataTerm, TERM_LENGTH_MAX, TERMS_MAX, type Command } from '../../src/contexts/index.ts';
 import { MemoryRows, append, put, user } from '../support/contexts-fixture.ts';
 
@@ -24,10 +24,10 @@ function indexed(rows: MemoryRows): Map<string, string[]> {
 }
 
 describe('the index of metadata', () => {
-  it('has exactly the terms of the contexts there are', () => {
+  it('has exactly the terms of the contexts there are', async () => {
     const value = fc.constantFrom<unknown>('a', 'b', 1, 1.5, true, false, null, [1], { deep: 'a' });
     const step = fc.record({ context: fc.nat(60), metadata: fc.oneof(fc.dictionary(fc.constantFrom('user', 'team', '__proto__', ''), value), fc.constant(null)) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 150, size: 'max' }), (steps) => {
         const rows = new MemoryRows();
         const expected = new Map<string, Map<string, unknown>>();

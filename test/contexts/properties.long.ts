@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { append, compact, created, MemoryRows, message, policy, put, text, user } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
 import { SEED } from '../support/seed.ts';
@@ -11,18 +11,18 @@ import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { MessageHeads, decodeMessageRow } from '../../src/contexts/index.ts';
 
 describe('windows of generated conversations', () => {
-  it('sums are true, budgets hold, no pair is torn', () => {
-    fc.assert(fc.property(commands, fc.nat(300), (given, budget) => void replay(given, budget)), { numRuns: 30 });
+  it('sums are true, budgets hold, no pair is torn', async () => {
+    await fc.assert(fc.property(commands, fc.nat(300), (given, budget) => void replay(given, budget)), { numRuns: 30 });
   });
 
-  it('the same holds with pinned first messages', () => {
+  it('the same holds with pinned first messages', async () => {
     const first = fc.array(fc.nat(60), { minLength: 1, maxLength: 4 }).map((sizes) => append(sizes.map((tokens) => user(tokens))));
     const property = fc.property(first, commands, fc.nat(300), (opening, given, budget) => void replay(given.toSpliced(1, 0, opening), budget, { pinsFirstMessages: true }));
-    fc.assert(property, { numRuns: 30, seed: SEED });
+    await fc.assert(property, { numRuns: 30, seed: SEED });
   });
 
-  it('are the same bytes wherever the same commands are applied', () => {
-    fc.assert(
+  it('are the same bytes wherever the same commands are applied', async () => {
+    await fc.assert(
       fc.property(commands, (given) => {
         const one = new MemoryRows();
         const others = [new MemoryRows(), new CachingRows(), new CachingRows(0), new CachingRows(2200)];
@@ -66,8 +66,8 @@ describe('windows of generated conversations', () => {
     assert.ok(heads.get(1_000_001) !== undefined);
   });
 
-  it('one batch or one by one: the same seqs, versions and pairs', () => {
-    fc.assert(
+  it('one batch or one by one: the same seqs, versions and pairs', async () => {
+    await fc.assert(
       fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 40, size: 'max' }), (messages) => {
         const batch = new MemoryRows();
         const single = new MemoryRows();
@@ -80,9 +80,9 @@ describe('windows of generated conversations', () => {
     );
   });
 
-  it('last_n is what a list would do', () => {
+  it('last_n is what a list would do', async () => {
     const plain = fc.record({ system: fc.nat(3), tokens: fc.array(fc.integer({ min: 1, max: 60 }), { maxLength: 60, size: 'max' }), limit: fc.integer({ min: 1, max: 15 }) });
-    fc.assert(
+    await fc.assert(
       fc.property(plain, ({ system, tokens, limit }) => {
         const rows = created({ tokenBudget: 400, policy: policy({ limit, pin: false }) });
         let list: [number, number][] = [];

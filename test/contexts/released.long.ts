@@ -1,7 +1,7 @@
 /** Commands of a released format give the rows that its release gave, and later formats leave their windows as they were shown. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import * as today from '../../src/contexts/index.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { anyDraftCommand } from './models/drafts.ts';
@@ -56,7 +56,7 @@ it('applies and shows commands of format 4 as the release does', async () => {
       assert.deepEqual(shown(projected(rows, 'c', view, query)), window);
     }
   });
-  fc.assert(property, { numRuns: 100 });
+  await fc.assert(property, { numRuns: 100 });
 });
 
 const anyEnding = fc.constantFrom<today.Command>(
@@ -91,7 +91,7 @@ for (const format of [5, 6, 7, 8, 9, 10] as const) {
         assert.deepEqual([outcome.reply, plainWrites(outcome)], [expected.reply, writes]);
       }
     });
-    fc.assert(property, { numRuns: 100 });
+    await fc.assert(property, { numRuns: 100 });
   });
 }
 
@@ -111,7 +111,7 @@ for (const format of [9, 10] as const) {
         assert.deepEqual([outcome.reply, plainWrites(outcome)], [expected.reply, writes]);
       }
     });
-    fc.assert(property, { numRuns: 1000 });
+    await fc.assert(property, { numRuns: 1000 });
   });
 }
 

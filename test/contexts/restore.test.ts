@@ -1,7 +1,7 @@
 /** Restoring stored rows into a context: atomic, and fenced against late work on the purged context. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { FACTS_FORMAT, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import {
   append,
@@ -32,7 +32,7 @@ function lively(): MemoryRows {
   return rows;
 }
 
-test('a context that is restored in any order goes on as the saved one does', () => {
+test('a context that is restored in any order goes on as the saved one does', async () => {
   const property = fc.property(edits, edits, fc.integer({ min: 1, max: 9 }), (past, next, size) => {
     const saved = created();
     for (const command of past) saved.run(command);
@@ -48,7 +48,7 @@ test('a context that is restored in any order goes on as the saved one does', ()
     assert.deepEqual(new Set(rowsOf(rows)), new Set(rowsOf(saved)));
     assert.deepEqual(answered(rows.window()), answered(saved.window()));
   });
-  fc.assert(property, { numRuns: 5 });
+  await fc.assert(property, { numRuns: 5 });
 });
 
 test('the calls of a restore that is given up do not enter the ledger', () => {

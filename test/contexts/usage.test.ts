@@ -1,7 +1,7 @@
 /** Usage reports: what a context learns from them, and what none of them may do to its window. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, result, system, text, TOMBSTONE, usage, user } from '../support/contexts-fixture.ts';
 import { type NewMessage, type Outcome, type Reply } from '../../src/contexts/index.ts';
 import { CALIBRATION_MAX, learnCost } from '../../src/contexts/records/budget.ts';
@@ -208,9 +208,9 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
 );
 
 describe('no usage report, however odd,', () => {
-  it('drives the system prompt, the question or the newest step out of a window', () => {
+  it('drives the system prompt, the question or the newest step out of a window', async () => {
     const conversation = fc.record({ prompt: fc.nat(300), steps: fc.array(anyStep, { maxLength: 40, size: 'max' }), strategy: fc.constantFrom('last_n', 'skip_parts', 'manual'), smaller: fc.integer({ min: 1, max: BUDGET }), compactAt: fc.nat(60), triggerRatio: fc.constantFrom(0.3, 0.7, 1), targetRatio: fc.constantFrom(0.1, 0.5, 1) });
-    fc.assert(
+    await fc.assert(
       fc.property(conversation, ({ prompt, steps, strategy, smaller, compactAt, triggerRatio, targetRatio }) => {
         const rows = created({ tokenBudget: BUDGET, triggerRatio, policy: policy({ strategy, skipKinds: ['tool'], targetRatio }) });
         rows.run(append([system(prompt)]));
@@ -237,9 +237,9 @@ describe('no usage report, however odd,', () => {
     );
   });
 
-  it('makes the factor leave its band, or the fixed part take more than half of a budget', () => {
+  it('makes the factor leave its band, or the fixed part take more than half of a budget', async () => {
     const sample = fc.record({ counted: fc.integer({ min: 1, max: 1_000_000 }), charged: fc.nat(1_000_000_000) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(sample, { minLength: 1, maxLength: 5 }), (reports) => {
         const { calibration, fixedTokens } = learnCost(reports, 1024, { factorMax: CALIBRATION_MAX });
         assert.ok(calibration >= 512 && calibration <= CALIBRATION_MAX);

@@ -31,11 +31,10 @@ test('the scripts that install and release pass shellcheck', async () => {
   await run(tool('shellcheck'), ['--enable=quote-safe-variables', ...scripts], { cwd: ROOT }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 });
 
-test('the bases are pinned, and Node is the version that the tests run on', () => {
+test('the bases are pinned, and Node has the major version that the tests run on', () => {
   const bases = parseDockerfile(text).map(({ base }) => base);
-  const manifest: { devDependencies: { node: string } } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
   assert.equal(bases.length, 2);
-  assert.match(bases[0] ?? '', new RegExp(`^node:${manifest.devDependencies.node}-trixie-slim$`));
+  assert.match(bases[0] ?? '', new RegExp(`^node:${parseInt(process.versions.node)}\\.\\d+\\.\\d+-trixie-slim$`));
   assert.match(bases[1] ?? '', /^debian:13\.\d+-slim$/);
 });
 

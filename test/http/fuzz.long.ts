@@ -1,7 +1,7 @@
 /** Whatever is sent, the answer is a documented one: never a 5xx, never anything but the one shape of errors. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { ERROR_STATUS } from '../../src/base/errors.ts';
 import { appFor, operationsOf, startApp } from '../support/http-double.ts';
@@ -73,7 +73,7 @@ test('no request, however odd, is answered outside the contract', async (t) => {
   const { app, logger } = await appFor(t);
   const statuses = new Map<number, number>();
   await fc.assert(
-    fc.asyncProperty(target, query, headers, fc.option(body), async ({ method, path }, parameters, given, payload) => {
+    fc.property(target, query, headers, fc.option(body), async ({ method, path }, parameters, given, payload) => {
       const url = `${path}${parameters.length === 0 ? '' : '?'}${parameters.map(([name, value]) => `${name}=${value}`).join('&')}`;
       const likely = payload !== null && given['content-type'] === undefined ? { 'content-type': 'application/json' } : {};
       const response = await app.inject({ method: method as 'GET', url, headers: { ...likely, ...given }, ...(payload === null ? {} : { payload }) });

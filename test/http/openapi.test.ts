@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fastify from 'fastify';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { ApiError, ERROR_STATUS } from '../../src/base/errors.ts';
 import { parseAppend } from '../../src/ingest/messages.ts';
@@ -157,7 +157,7 @@ test('the schema of settings and the code that reads them accept the same bodies
     { x: fc.constant(1) },
   );
   let agreed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(body, (value) => {
       const sent: unknown = JSON.parse(JSON.stringify(value));
       const bytes = Buffer.from(JSON.stringify(value));
@@ -186,7 +186,7 @@ test('the schema of a message and the code that reads it accept the same bodies'
     fc.tuple(mostly(['user', 'x'.repeat(64)], ['', 5, 'x'.repeat(65)]), fc.oneof({ weight: 9, arbitrary: fc.array(part, { maxLength: 2 }) }, fc.constantFrom<unknown>({}, 'x', null))).map(([role, parts]) => ({ ...value, role, parts })),
   );
   let agreed = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(message, (value) => {
       // The schema does not describe the unset fields that the code takes as absent.
       const sent = withoutUnsetFields(JSON.parse(JSON.stringify(value)));

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { mergeSettings, parseMetadataPatch, parsePut, patchMetadataText } from '../../src/ingest/settings.ts';
@@ -57,7 +57,7 @@ test('a metadata patch follows RFC 7396, its examples included', () => {
   }
 });
 
-test('any text at all is either taken or refused as an ApiError of status 4xx', () => {
+test('any text at all is either taken or refused as an ApiError of status 4xx', async () => {
   const taken = (work: () => unknown): void => {
     try {
       work();
@@ -65,7 +65,7 @@ test('any text at all is either taken or refused as an ApiError of status 4xx', 
       assert.ok(error instanceof ApiError && error.status < 500, String(error));
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.json(), fc.string({ unit: 'binary' })), (body) => {
       taken(() => parsePut(Buffer.from(body), LIMITS));
       taken(() => parseMetadataPatch(Buffer.from(`{"metadata":${body}}`), LIMITS));

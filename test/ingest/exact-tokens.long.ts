@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { seeded } from '../property/texts.ts';
 import '../support/seed.ts';
 import { getEncodingNameForModel } from 'js-tiktoken/lite';
@@ -34,10 +34,10 @@ test('counts equal the reference on texts of every kind, in every encoding, cold
   }
 });
 
-test('counts equal the reference on arbitrary strings', () => {
+test('counts equal the reference on arbitrary strings', async () => {
   const unit = fc.oneof(fc.constantFrom(...'aAbeEtz09 \n\r\t\'"/.,_-<|>sS', "'s", "'Re", 'ing', ' the', ' The', '. ', '中', 'é', '\u0301', 'ǅ', 'ʰ', '٣', '\u00a0', '\u2028', '😀', '\ud800', '\udc00'), fc.string({ unit: 'binary', maxLength: 3 }));
   for (const { name, ours, reference } of PAIRS) {
-    fc.assert(fc.property(fc.array(unit, { maxLength: 60 }), (units) => assert.equal(ours.count(units.join('')), reference(units.join('')), name)), { numRuns: 150 });
+    await fc.assert(fc.property(fc.array(unit, { maxLength: 60 }), (units) => assert.equal(ours.count(units.join('')), reference(units.join('')), name)), { numRuns: 150 });
   }
 });
 

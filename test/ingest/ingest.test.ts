@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { COMMAND_FORMAT, decodeCommand, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
 import { decoded } from '../../src/base/codec.ts';
@@ -265,10 +265,10 @@ function spelled(value: unknown, pick: () => number): string {
   return typeof value === 'string' ? string(value) : JSON.stringify(value);
 }
 
-test('for any JSON, spans equal what JSON.parse sees, and the stored text is a slice of the body', () => {
+test('for any JSON, spans equal what JSON.parse sees, and the stored text is a slice of the body', async () => {
   const part = fc.dictionary(fc.string({ unit: 'binary' }), fc.jsonValue({ maxDepth: 4 }), { maxKeys: 3 }).map((rest) => ({ ...rest, type: 'x' }));
   const message = fc.record({ role: fc.constantFrom('user', 'é"\\'), parts: fc.array(part, { maxLength: 3 }), metadata: fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 3 }), { maxKeys: 3 }) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(message, { minLength: 1, maxLength: 4 }), fc.array(fc.nat(), { minLength: 50, maxLength: 50 }), (messages, picks) => {
       let next = 0;
       const pick = (): number => picks[next++ % picks.length] ?? 0;
@@ -305,7 +305,7 @@ test('strings of every length and ending are followed exactly', () => {
   }
 });
 
-test('garbage never brings anything but an ApiError', () => {
+test('garbage never brings anything but an ApiError', async () => {
   const valid = '{"messages":[{"role":"user","parts":[{"type":"text","text":"a\\"b"},{"type":"x","n":[1,{"y":null}]}],"metadata":{"k":"v"},"id":"1","token_count":3}],"if_version":2}';
   const attempt = (body: Buffer): void => {
     for (const parse of [parseAppend, parseCompact]) {
@@ -317,8 +317,8 @@ test('garbage never brings anything but an ApiError', () => {
       }
     }
   };
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => attempt(Buffer.from(bytes))), { numRuns: 800 });
-  fc.assert(fc.property(fc.string({ unit: fc.constantFrom(...'{}[]",:\\ \n"messagesrolepartstype1e-u'), maxLength: 60 }), (body) => attempt(Buffer.from(body))), { numRuns: 800 });
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => attempt(Buffer.from(bytes))), { numRuns: 800 });
+  await fc.assert(fc.property(fc.string({ unit: fc.constantFrom(...'{}[]",:\\ \n"messagesrolepartstype1e-u'), maxLength: 60 }), (body) => attempt(Buffer.from(body))), { numRuns: 800 });
   // One edit away from valid is where a scanner goes wrong.
   const edits = [...'{}[]",:\\ 0', ''];
   for (let at = 0; at < valid.length; at++) {

@@ -1,7 +1,7 @@
 /** Large commands in the log: smaller, and the same commands. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeCommand, encodeCommand, formatOf, setStamp, stampOf } from '../../src/contexts/index.ts';
 import { commandBytes, packCommand, unpackCommand } from '../../src/ingest/ingest.ts';
 import { append, message, text } from '../support/contexts-fixture.ts';
@@ -28,7 +28,7 @@ describe('packing', () => {
     assert.equal(commandBytes(small), small.length);
   });
 
-  it('has null for what cannot be unpacked, and for a packed one inside another', () => {
+  it('has null for what cannot be unpacked, and for a packed one inside another', async () => {
     const packed = packCommand(LARGE);
     for (const length of [2, 9, 13, 14, 20, packed.length - 1]) assert.equal(unpackCommand(packed.subarray(0, length)), null);
     for (const claimed of [0, 1, LARGE.length - 1, LARGE.length + 1, 0xffff_ffff]) {
@@ -38,6 +38,6 @@ describe('packing', () => {
     }
     const twice = packCommand(Uint8Array.from([...packed, ...new Uint8Array(64 * 1024)]));
     assert.equal(unpackCommand(twice), null);
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => assert.equal(unpackCommand(Uint8Array.from([1, 255, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, ...garbage])), null)));
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (garbage) => assert.equal(unpackCommand(Uint8Array.from([1, 255, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, ...garbage])), null)));
   });
 });

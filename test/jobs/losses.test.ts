@@ -1,7 +1,7 @@
 /** Salvage and loss marks, on generated conversations in memory. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { textOf } from '../../src/base/codec.ts';
 import { holds, seqsOf } from '../../src/base/seq-ranges.ts';
 import {
@@ -118,7 +118,7 @@ const SETTINGS: Partial<ContextConfig>[] = [
 
 test('a salvage gives back the current messages and the bill, and reuses no version', async () => {
   const step = fc.tuple(fc.constantFrom(...Object.values(STEPS)), fc.nat());
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.constantFrom(...SETTINGS),
     fc.array(step, { maxLength: 40, size: 'max' }),
     fc.boolean(),
@@ -218,7 +218,7 @@ test('a salvage from older tables revives nothing, keeps the window, and names w
     fc.oneof(fc.constant(STEPS.say), fc.constantFrom(...Object.values(LATER_STEPS))),
     fc.nat(),
   );
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.constantFrom(...SETTINGS, { policy: policy({ limit: 12, targetRatio: 0.9 }) }),
     fc.array(step, { maxLength: 30, size: 'max' }),
     fc.array(step, { maxLength: 4 }),

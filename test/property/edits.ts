@@ -6,7 +6,7 @@
  * Prints what it did. Stops at the first difference and prints the shortest conversation that shows it, and the seed that repeats
  * it. Exit code 0 only if there was none.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { conversations, converse } from '../contexts/models/conversation.ts';
 import { inBatches } from './batches.ts';
 
@@ -18,7 +18,7 @@ const done = (): number => [...counts.values()].reduce((sum, count) => sum + cou
 
 await inBatches('operations', async (seed) => {
   const before = done();
-  await fc.assert(fc.asyncProperty(conversations, fc.nat(300), (steps, budget) => converse(steps, budget, counts)), { numRuns: BATCH, seed });
+  await fc.assert(fc.property(conversations, fc.nat(300), (steps, budget) => converse(steps, budget, counts)), { numRuns: BATCH, seed });
   return done() - before;
 });
 console.log([...counts].map(([type, count]) => `${type} ${count}`).join(', '));

@@ -6,7 +6,7 @@
  * Prints what it did; a failure prints the smallest history that shows it and the seed that repeats it. Exit code 0
  * only if every rendering was valid.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryRows } from '../support/contexts-fixture.ts';
 import { anyHistory } from '../providers/histories.ts';
 import { RULES, requestOf } from '../providers/rules/index.ts';
@@ -15,9 +15,9 @@ import { inBatches } from './batches.ts';
 
 const BATCH = 200;
 
-await inBatches('windows', (seed) => {
+await inBatches('windows', async (seed) => {
   let windows = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(anyHistory, fc.nat(400), (history, budget) => {
       const rows = new MemoryRows();
       for (const command of history) {

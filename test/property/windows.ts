@@ -7,7 +7,7 @@
  * shows it and the seed that repeats it. Exit code 0 only if every window was right.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { MemoryRows, policy, put } from '../support/contexts-fixture.ts';
 import { checkHistory, commands, replay } from '../contexts/models/windows.ts';
 import type { Command } from '../../src/contexts/index.ts';
@@ -23,9 +23,9 @@ function assertReplicasAgree(given: readonly Command[], first: MemoryRows): void
   assert.deepEqual(second.stored, first.stored);
 }
 
-await inBatches('cases', (seed) => {
+await inBatches('cases', async (seed) => {
   let windows = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(commands, fc.nat(300), (given, budget) => {
       const rows = replay(given, budget);
       windows += rows.windows + checkHistory(given, budget).windows;

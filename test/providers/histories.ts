@@ -2,7 +2,7 @@
  * Conversations as clients of every layout store them, and as crashes, retries and bugs leave them behind: unanswered
  * and late calls, results nobody asked for, reused and odd ids, half-written parts, media in every shape, empty texts.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { append, compact, message, policy, put } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';

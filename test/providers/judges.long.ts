@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { convertToModelMessages, generateText, jsonSchema, modelMessageSchema, tool, validateModelMessages } from 'ai';
 import type { ModelMessage, UIMessage } from 'ai';
 import { MockLanguageModelV4 } from 'ai/test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { newDirectory } from '../storage/stores.ts';
 import { MemoryRows, append, message, put } from '../support/contexts-fixture.ts';
 import { CURIOSITIES, LAYOUTS, anyHistory, pairOf } from './histories.ts';
@@ -21,8 +21,8 @@ const root = join(import.meta.dirname, '../..');
 const run = promisify(execFile);
 
 /** Renderings of generated histories, and of one conversation that holds every known part. */
-function samples(provider: Provider, count: number): { system: unknown; messages: unknown[] }[] {
-  const histories = fc.sample(anyHistory, { numRuns: count, seed: 7 });
+async function samples(provider: Provider, count: number): Promise<{ system: unknown; messages: unknown[] }[]> {
+  const histories = await fc.sample(anyHistory, { numRuns: count, seed: 7 });
   const known = LAYOUTS.map((layout, i) => pairOf(layout, `k${i}`, 'm', 'fine'));
   // Beside Claude's own blocks, a new type goes back as it came, and no package knows it yet.
   const parts = CURIOSITIES.filter((part) => provider !== 'anthropic' || !JSON.stringify(part).includes('unheard_of'));
@@ -74,7 +74,7 @@ describe('the AI SDK', () => {
     // The one tool of approved calls, which the SDK runs itself.
     const tools = { x: tool({ inputSchema: jsonSchema({}), execute: () => 'fine' }) };
     let rendered = 0;
-    for (const { system, messages } of samples('ai-sdk', 120)) {
+    for (const { system, messages } of await samples('ai-sdk', 120)) {
       const checked: ModelMessage[] = messages.map((one) => modelMessageSchema.parse(one));
       assert.deepEqual(checked, messages, 'the schema strips nothing: every field is known to it');
       assert.deepEqual(validateModelMessages({ messages: checked, allowSystemMessages: false }).issues, []);
@@ -122,7 +122,7 @@ describe('the AI SDK', () => {
 describe('the validators of google-genai and botocore', () => {
   it('accept random windows, and refuse wrong ones', async () => {
     const { refusals, count } = await validate([
-      ...randomWindows(500, 7),
+      ...(await Array.fromAsync(randomWindows(500, 7))),
       ['gemini', null, [{ role: 'user', parts: [{ type: 'text', text: 'a' }] }]],
       ['bedrock', null, [{ role: 'user', content: [{ type: 'text', text: 'a' }] }]],
       ['bedrock', null, [{ role: 'model', content: [{ text: 'a' }] }]],
@@ -139,7 +139,7 @@ describe('the types of the SDKs', () => {
   ];
   for (const [provider, imports, type] of packages) {
     it(`${provider}: every rendering is a request by its types`, async () => {
-      const requests = samples(provider, 60).map((request) => JSON.stringify(request));
+      const requests = (await samples(provider, 60)).map((request) => JSON.stringify(request));
       const source = (list: readonly string[]): string => `${imports}\n${list.map((one, i) => `export const request${i}: ${type} = ${one};`).join('\n')}\n`;
       assert.equal(await compile(source(requests)), '');
       // The judge is awake: a request with an unknown field is refused.

@@ -1,7 +1,7 @@
 /** After a cut, a cached window for OpenAI copies the exchanges that it keeps. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ArchivePages } from '../../archiver/index.ts';
 import type { NewMessage } from '../../src/contexts/index.ts';
 import type { WindowQuery } from '../../src/queries/index.ts';
@@ -123,7 +123,7 @@ describe('exchanges that a cut keeps', () => {
     }
   });
 
-  it('give the window that the rows give, whatever precedes or follows them', () => {
+  it('give the window that the rows give, whatever precedes or follows them', async () => {
     const answer = fc.oneof(
       { weight: 6, arbitrary: fc.constant<Answer>((n) => search(`c${n}`)) },
       unusual,
@@ -133,6 +133,6 @@ describe('exchanges that a cut keeps', () => {
       const conversation = new Conversation(limit, 0.8);
       for (const [n, answerOf] of all.entries()) conversation.turn(answerOf(n));
     });
-    fc.assert(property, { numRuns: 8 });
+    await fc.assert(property, { numRuns: 8 });
   });
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { modelMessageSchema } from 'ai';
 import { created, MemoryRows, append, message, policy, put, textOf } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
@@ -30,8 +30,8 @@ function assertValid(elements: readonly WindowElement[]): void {
 }
 
 describe('windows of generated conversations', () => {
-  it('are valid requests for every provider, at every budget', () => {
-    fc.assert(
+  it('are valid requests for every provider, at every budget', async () => {
+    await fc.assert(
       fc.property(anyHistory, fc.nat(400), (history, budget) => {
         const rows = new MemoryRows();
         for (const command of history) {
@@ -44,9 +44,9 @@ describe('windows of generated conversations', () => {
     );
   });
 
-  it('are valid as OpenAI items, which hold everything that was said or called', () => {
+  it('are valid as OpenAI items, which hold everything that was said or called', async () => {
     const inputs = ['input_text', 'input_image', 'input_file'];
-    fc.assert(
+    await fc.assert(
       fc.property(anyHistory, (history) => {
         const rows = new MemoryRows();
         for (const command of history) rows.run(command);
@@ -68,8 +68,8 @@ describe('windows of generated conversations', () => {
     );
   });
 
-  it('hold everything that was said or called in what the window shows', () => {
-    fc.assert(
+  it('hold everything that was said or called in what the window shows', async () => {
+    await fc.assert(
       fc.property(anyHistory, fc.nat(400), (history, budget) => {
         const rows = new MemoryRows();
         for (const command of history) rows.run(command);
@@ -89,8 +89,8 @@ describe('windows of generated conversations', () => {
     );
   });
 
-  it('render to the same bytes every time', () => {
-    fc.assert(
+  it('render to the same bytes every time', async () => {
+    await fc.assert(
       fc.property(anyHistory, (history) => {
         const [one, other] = [new MemoryRows(), new MemoryRows()];
         for (const command of history) for (const rows of [one, other]) rows.run(structuredClone(command));
@@ -100,8 +100,8 @@ describe('windows of generated conversations', () => {
     );
   });
 
-  it('keep what was rendered before when whole turns are appended', () => {
-    fc.assert(
+  it('keep what was rendered before when whole turns are appended', async () => {
+    await fc.assert(
       fc.property(anyHistory, fc.array(properTurn, { maxLength: 3 }), (history, turns) => {
         const rows = new MemoryRows();
         for (const command of history) rows.run(command);
@@ -120,10 +120,10 @@ describe('windows of generated conversations', () => {
 });
 
 describe('windows that grow', () => {
-  it('render to the same bytes as in one go, most messages once', () => {
+  it('render to the same bytes as in one go, most messages once', async () => {
     let rendered = 0;
     let shown = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(anyHistory, fc.constantFrom(...PROVIDERS), fc.array(fc.integer({ min: 1, max: 3 }), { minLength: 10 }), (history, provider, steps) => {
         const rows = created({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) });
         for (const command of history) if (command.type === 'append') rows.run(command);

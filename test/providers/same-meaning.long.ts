@@ -1,7 +1,7 @@
 /** A message means the same however its JSON is spelt, and to every reader. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { FORMATS } from '../../cli/src/export-formats.ts';
 import { Transcript } from '../../cli/src/transcript.ts';
@@ -92,7 +92,7 @@ describe('spelling', () => {
       assert.equal(unescaped(one.request(provider)), unescaped(other.request(provider)), provider);
   }
 
-  it('white space and escapes change no window or export', () => {
+  it('white space and escapes change no window or export', async () => {
     const check = (messages: readonly object[], spell: (value: unknown) => string): void => {
       const [plain, spelt] = [storeOf(messages), storeOf(messages, { spell })];
       assertSame(spelt, plain);
@@ -101,7 +101,7 @@ describe('spelling', () => {
     };
     for (const spell of SPELLINGS) check(STEPS.flat(), spell);
     const steps = fc.array(fc.constantFrom(...STEPS), { minLength: 1, maxLength: 5 });
-    fc.assert(
+    await fc.assert(
       fc.property(steps, fc.constantFrom(...SPELLINGS), (some, spell) => check(some.flat(), spell)),
       { numRuns: 40 },
     );
@@ -187,8 +187,8 @@ describe('parallel calls', () => {
     return count;
   }
 
-  it('get their own results in every window and export, also under the previous format', () => {
-    fc.assert(
+  it('get their own results in every window and export, also under the previous format', async () => {
+    await fc.assert(
       fc.property(
         conversation,
         fc.constantFrom(5, COMMAND_FORMAT),
@@ -212,8 +212,8 @@ describe('parallel calls', () => {
     );
   });
 
-  it('keep their own results at every budget', () => {
-    fc.assert(
+  it('keep their own results at every budget', async () => {
+    await fc.assert(
       fc.property(conversation, fc.nat(400), ({ messages }, budget) => {
         const last = { role: 'user', content: 'And now?' };
         const request = storeOf([...messages, last]).request('openai', {

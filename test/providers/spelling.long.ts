@@ -1,7 +1,7 @@
 /** A spelling gives its message back, and has none of the content that the parts have. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isObject } from '../../src/base/json.ts';
 import { chatCompletions } from '../../src/gateway/protocols/chat-completions.ts';
 import { responses } from '../../src/gateway/protocols/responses.ts';
@@ -21,7 +21,7 @@ const { object } = fc.letrec<{ value: unknown; object: Record<string, unknown> }
   object: fc.dictionary(name, tie('value'), { maxKeys: 4, noNullPrototype: true }),
 }));
 
-test('an answer of any form is stored in parts with a type, and read as it came', () => {
+test('an answer of any form is stored in parts with a type, and read as it came', async () => {
   const readsBack = (protocol: typeof responses, response: Record<string, unknown>): void => {
     const answer = JSON.parse(JSON.stringify(protocol.answerOf(response)));
     for (const { role, parts } of answer.messages) {
@@ -36,10 +36,10 @@ test('an answer of any form is stored in parts with a type, and read as it came'
     readsBack(chatCompletions, { choices: [{ index: 0, message, finish_reason: 'stop' }] });
     readsBack(responses, { output: [fields] });
   });
-  fc.assert(property, { numRuns: 5000 });
+  await fc.assert(property, { numRuns: 5000 });
 });
 
-test('chunks of any form make an answer', () => {
+test('chunks of any form make an answer', async () => {
   const type = fc.constantFrom(
     'output_item.added',
     'output_item.done',
@@ -71,7 +71,7 @@ test('chunks of any form make an answer', () => {
       assert.notEqual(responses.answerOf(items.response(isComplete)), null);
     },
   );
-  fc.assert(property, { numRuns: 2000 });
+  await fc.assert(property, { numRuns: 2000 });
 });
 
 test('a spelling cannot repeat a part to fill a window', () => {

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { breakpointsFor } from '../../src/providers/index.ts';
 import { renderFor } from '../../src/providers/provider-formats.ts';
 import { MemoryRows } from '../support/contexts-fixture.ts';
@@ -15,9 +15,9 @@ import { RULES, requestOf } from './rules/index.ts';
 export type Judged = readonly [provider: 'gemini' | 'bedrock', system: unknown, messages: unknown];
 
 /** `count` windows for each format that are not empty. Every other one has cache marks. */
-export function* randomWindows(count: number, seed: number): Generator<Judged> {
+export async function* randomWindows(count: number, seed: number): AsyncGenerator<Judged> {
   for (let made = 0, next = seed; made < count; next++) {
-    const [[history, budget] = [[], 0]] = fc.sample(fc.tuple(anyHistory, fc.nat(400)), {
+    const [[history, budget] = [[], 0]] = await fc.sample(fc.tuple(anyHistory, fc.nat(400)), {
       numRuns: 1,
       seed: next,
     });
@@ -53,14 +53,14 @@ export function* randomWindows(count: number, seed: number): Generator<Judged> {
 
 /** The validators' refusals, and the number of windows that they read. */
 export async function validate(
-  windows: Iterable<Judged>,
+  windows: Iterable<Judged> | AsyncIterable<Judged>,
 ): Promise<{ refusals: string[]; count: number }> {
   const python = spawn(tool('python', 'python'), [join(import.meta.dirname, 'validators.py')], {
     env: { PYTHONPATH: join(ROOT, 'sdk/python/src'), PYTHONUTF8: '1' },
     stdio: ['pipe', 'pipe', 'inherit'],
   });
-  function* lines(): Generator<string> {
-    for (const window of windows) yield `${JSON.stringify(window)}\n`;
+  async function* lines(): AsyncGenerator<string> {
+    for await (const window of windows) yield `${JSON.stringify(window)}\n`;
   }
   const [output] = await Promise.all([text(python.stdout), pipeline(lines, python.stdin)]);
   const refusals = output.trim().split('\n');

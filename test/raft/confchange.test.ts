@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { changedConf, decodeConfChange, encodeConfChange, LEAVE_JOINT } from '../../raft/confchange.ts';
 import { ConfChangeType } from '../../raft/types.ts';
@@ -27,8 +27,8 @@ const anyChange = fc.record({
   context: fc.uint8Array({ maxLength: 16 }),
 }, { noNullPrototype: true });
 
-test('a membership change can be encoded and decoded', () => {
-  fc.assert(fc.property(anyChange, (value) => {
+test('a membership change can be encoded and decoded', async () => {
+  await fc.assert(fc.property(anyChange, (value) => {
     assert.deepEqual(decodeConfChange(encodeConfChange(value)), value);
   }));
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { majorityValue, Members, Progress, Vote } from '../../raft/progress.ts';
 import type { ConfState } from '../../raft/types.ts';
@@ -16,8 +16,8 @@ function setMatches(group: Members, matches: Readonly<Record<number, number>>): 
   for (const member of group.all) member.match = matches[member.id] ?? 0;
 }
 
-test('the majority value is reached by more than half', () => {
-  fc.assert(fc.property(fc.array(fc.nat({ max: 20 }), { minLength: 1, maxLength: 9 }), (values) => {
+test('the majority value is reached by more than half', async () => {
+  await fc.assert(fc.property(fc.array(fc.nat({ max: 20 }), { minLength: 1, maxLength: 9 }), (values) => {
     const value = majorityValue([...values], values.length);
     const reached = values.filter((other) => other >= value).length;
     const beyond = values.filter((other) => other > value).length;

@@ -1,7 +1,7 @@
 /** Frames: what goes in comes out, and no bytes whatsoever make decoding throw or read outside them. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/seed.ts';
 import { HeartbeatReceiver, HeartbeatSender, isPlain } from '../../raft/heartbeats.ts';
 import type { Entry, Message } from '../../raft/types.ts';
@@ -57,12 +57,12 @@ function fullFrame(): Uint8Array {
 }
 
 describe('frames', () => {
-  it('of one writer equal those of new writers, and stay so while it goes on', () => {
+  it('of one writer equal those of new writers, and stay so while it goes on', async () => {
     const encode = (writer: FrameWriter, messages: Message[]): Uint8Array => {
       for (const message of messages) writer.message(5, message);
       return writer.finish();
     };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.array(arbitraryMessage, { maxLength: 4 })), (frames) => {
         const writer = new FrameWriter(512);
         assert.deepEqual(frames.map((messages) => encode(writer, messages)), frames.map((messages) => encode(new FrameWriter(), messages)));
@@ -95,8 +95,8 @@ describe('frames', () => {
     assert.throws(() => writer.message(1, { ...BASE, index: 1, entries: gap }), RangeError);
   });
 
-  it('encode and decode any sequence of messages', () => {
-    fc.assert(
+  it('encode and decode any sequence of messages', async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(number, arbitraryMessage), { minLength: 1, maxLength: 6 }), (sent) => {
         const frame = roundTrip((frame) => sent.forEach(([group, message]) => frame.message(group, message)));
         assert.deepEqual(frame.messages.map(({ group, message }) => [group, plain(message)]), sent.map(([group, message]) => [group, plain(message)]));
@@ -134,8 +134,8 @@ describe('frames', () => {
     }
   });
 
-  it('of random bytes never throw', () => {
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (tail) => void decodeFrame(Uint8Array.from([FRAME_VERSION, ...tail]))), { numRuns: 2000 });
+  it('of random bytes never throw', async () => {
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (tail) => void decodeFrame(Uint8Array.from([FRAME_VERSION, ...tail]))), { numRuns: 2000 });
   });
 
   it('of another version, with unknown parts or impossible counts are refused', () => {

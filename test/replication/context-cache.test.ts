@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { COMMAND_FORMAT, encodeCommand, setStamp, type Command } from '../../src/contexts/index.ts';
@@ -37,8 +37,8 @@ const command: fc.Arbitrary<Command> = fc
   )
   .map(([context, given]) => (given.type === 'ack_archived' ? given : { ...given, context }));
 
-it('changes no answer and no row, whatever it evicts', () => {
-  fc.assert(
+it('changes no answer and no row, whatever it evicts', async () => {
+  await fc.assert(
     fc.property(fc.array(command, { maxLength: 60, size: 'max' }), fc.constantFrom(200_000, 4000, 0), (commands, bytesMax) => {
       const plain = new PlainRows();
       const { storage, machine, run } = machineWith(bytesMax);
@@ -71,7 +71,7 @@ it('pairs calls and replays keys as the rows say, across evictions, scans and ex
   const write = fc.tuple(name, name, fc.boolean()).map(([key, id, isCall]) => append([message(isCall ? 'assistant' : 'tool', [isCall ? call(id) : result(id)])], { key }));
   const step = fc.oneof({ weight: 8, arbitrary: write }, { weight: 2, arbitrary: fc.constantFrom('evict' as const, 'scan' as const, 'scan' as const, 'wait' as const) });
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
+    fc.property(fc.array(step, { maxLength: 120, size: 'max' }), async (steps) => {
       const plain = new PlainRows();
       const { storage, machine } = machineWith();
       let now = 0;

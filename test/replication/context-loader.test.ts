@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { COMMAND_FORMAT, encodeCommand, setStamp, type Command } from '../../src/contexts/index.ts';
@@ -116,25 +116,22 @@ test('loads that race with writes and evictions change no answer and no row', as
     fc.record({ command: write, isPrepared: fc.boolean() }),
     fc.constantFrom('evict', 'load', 'load', 'turn', 'turn', 'wait'),
   );
-  const property = fc.asyncProperty(
-    fc.array(step, { maxLength: 150, size: 'max' }),
-    async (steps) => {
-      const plain = new PlainRows();
-      const replica = new Replica();
-      const { machine } = replica;
-      for (const given of steps) {
-        if (given === 'evict') machine.cache.delete('c');
-        else if (given === 'load') void machine.loader.load('c', ALL);
-        else if (given === 'turn') await turn();
-        else if (given === 'wait') replica.now += DAY_MS * 0.6;
-        else {
-          const { command, isPrepared } = given;
-          const reply = isPrepared ? await replica.run(command) : replica.runUnprepared(command);
-          assert.deepEqual(reply, plain.run(command, replica.now).reply);
-        }
+  const property = fc.property(fc.array(step, { maxLength: 150, size: 'max' }), async (steps) => {
+    const plain = new PlainRows();
+    const replica = new Replica();
+    const { machine } = replica;
+    for (const given of steps) {
+      if (given === 'evict') machine.cache.delete('c');
+      else if (given === 'load') void machine.loader.load('c', ALL);
+      else if (given === 'turn') await turn();
+      else if (given === 'wait') replica.now += DAY_MS * 0.6;
+      else {
+        const { command, isPrepared } = given;
+        const reply = isPrepared ? await replica.run(command) : replica.runUnprepared(command);
+        assert.deepEqual(reply, plain.run(command, replica.now).reply);
       }
-      assert.deepEqual(replica.storage.rows, plain.stored);
-    },
-  );
+    }
+    assert.deepEqual(replica.storage.rows, plain.stored);
+  });
   await fc.assert(property, { numRuns: 100, seed: 1 });
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { COMMAND_FORMAT, encodeCommand, findMarks } from '../../src/contexts/index.ts';
@@ -72,7 +72,7 @@ it('never denies a stored key, in any order of writes, deletes and pages', async
   const writes = fc.constantFrom(1, 20, 200, IDLE_WRITES_MAX + 50);
   const step = fc.oneof(writes, fc.constantFrom('miss', 'page'), fc.constantFrom('miss', 'delete'));
   const steps = fc.array(step, { maxLength: 30, size: 'max' });
-  const property = fc.asyncProperty(fc.constantFrom(0, 10, 600), steps, async (count, given) => {
+  const property = fc.property(fc.constantFrom(0, 10, 600), steps, async (count, given) => {
     let stored = named(count);
     let written = 0;
     const filter = new KeyFilter(count === 0);

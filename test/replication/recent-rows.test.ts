@@ -1,7 +1,7 @@
 /** Rows that the cache takes from writes: they spare reads, and always equal the stored ones. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import {
@@ -121,7 +121,7 @@ test('messages that nobody reads do not fill the cache', () => {
   assert.ok(pair.machine.cache.entry('c').unreadBytes < 17_000);
 });
 
-test('cached rows equal those without a cache', () => {
+test('cached rows equal those without a cache', async () => {
   const small = fc.integer({ min: 1, max: 6 });
   const running = (command: Command) => (pair: Pair) => pair.run(command);
   const step = fc.oneof(
@@ -144,7 +144,7 @@ test('cached rows equal those without a cache', () => {
     for (const take of taken) take(pair);
     pair.assertSameRows();
   });
-  fc.assert(property, { numRuns: 25 });
+  await fc.assert(property, { numRuns: 25 });
 });
 
 test('a snapshot drops the cached rows', () => {

@@ -110,6 +110,24 @@ test('a wrapper with the name of fetch keeps its calls, also if it is older than
   assert.deepEqual(await waysOfProgram(`const own = fetch; ${wrap}`), [true, true]);
 });
 
+test('a Node with another major version of undici keeps its dispatcher, and uses fetch', async () => {
+  const other = "Object.defineProperty(process.versions, 'undici', { value: '9.0.0' });";
+  assert.deepEqual(await waysOfProgram(other), [true, true]);
+});
+
+test("the proxy of Node's environment gets the calls through undici", async (t) => {
+  const proxy = await serve(t, ({ url, headers }, response) => {
+    response.writeHead(200, JSON_TYPE).end(JSON.stringify([url, headers['accept-encoding']]));
+  });
+  const code = `
+    const { createClient } = await import('${import.meta.resolve('../../sdk/src/index.ts')}');
+    console.log(JSON.stringify(await createClient({ baseUrl: '${baseUrl}' }).request({ path: '/any' })));`;
+  const env = { NODE_USE_ENV_PROXY: '1', HTTP_PROXY: proxy };
+  const flags = ['--input-type=module', '-e', code];
+  const { stdout } = await promisify(execFile)(process.execPath, flags, { env });
+  assert.deepEqual(JSON.parse(stdout), [`${baseUrl}/v1/any`, 'gzip']);
+});
+
 for (const [name, way] of Object.entries({ fetch: { fetch }, undici: {} })) {
   describe(`through ${name}`, () => {
     const call: typeof get = (path, options, signal) => get(path, { ...way, ...options }, signal);

@@ -1,7 +1,7 @@
 /** Reads across the seam between hot storage and the archive: the same bytes as if nothing had been trimmed, whatever trims meanwhile. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { joinRow, splitRow, type ArchivedMessage, type ArchiveMessage } from '../../archiver/archived-rows.ts';
 import { ArchivePages, ArchiveReads } from '../../archiver/index.ts';
 import type { ArchiveRead, ArchiveReader, Life, RangeQuery } from '../../archiver/reader.ts';
@@ -131,7 +131,7 @@ describe('a read across the seam', () => {
     t.after(() => reads?.close());
     let fetches = 0;
     await fc.assert(
-      fc.asyncProperty(fc.oneof(commands, edits), fc.array(anyMessage, { minLength: 1, maxLength: 4 }), fc.array(anyVerb, { minLength: 4, maxLength: 10 }), fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 8 }), async (given, last, verbs, keeps) => {
+      fc.property(fc.oneof(commands, edits), fc.array(anyMessage, { minLength: 1, maxLength: 4 }), fc.array(anyVerb, { minLength: 4, maxLength: 10 }), fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 8 }), async (given, last, verbs, keeps) => {
         const pair = new Pair();
         pair.run(put({ tokenBudget: 300, policy: policy({ limit: 12 }) }));
         for (const [i, command] of [...given, append(last)].entries()) {
@@ -282,7 +282,7 @@ describe('a replay across the seam', () => {
 
   it('is whole from any cursor, with compactions in their places, while messages are trimmed under it', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 10, maxLength: 40 }), fc.nat(50), fc.nat(8), async (steps, cursor, keep) => {
+      fc.property(fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 10, maxLength: 40 }), fc.nat(50), fc.nat(8), async (steps, cursor, keep) => {
         const pair = new Pair();
         pair.run(put({ policy: policy({ limit: 4 }) }));
         const changed = (i: number): NewMessage => message('user', [text(`${i} instead`)]);
@@ -316,8 +316,8 @@ describe('a replay across the seam', () => {
 });
 
 describe('a message in the archive', () => {
-  it('comes back as the row it was, byte for byte', () => {
-    fc.assert(
+  it('comes back as the row it was, byte for byte', async () => {
+    await fc.assert(
       fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 8 }), (messages) => {
         const rows = created();
         rows.run(append(messages));

@@ -1,7 +1,7 @@
 /** Recall: which words match, the order of passages, the budget, and what is never shown. */
 import assert from 'node:assert/strict';
 import { describe, test, type TestContext } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ApiError } from '../../src/base/errors.ts';
 import { ServiceThread } from '../../src/base/threads.ts';
 import { recallAnswer } from '../../src/ranking/passages.ts';
@@ -155,7 +155,7 @@ describe('words', () => {
     await assert.rejects(userWith([]).recall('?! 🙂'), { fields: { path: 'q' } });
   });
 
-  test('any question finds itself, and the test that saves parsing never hides a match', () => {
+  test('any question finds itself, and the test that saves parsing never hides a match', async () => {
     const unit = fc.constantFrom(...'aeinsyß\\\n" .éİſыйαςاةक्ー航の한ก😀𠀀\u0301\u200d');
     const texts = fc.oneof(fc.string({ unit }), fc.string({ unit: 'grapheme' }));
     const holds = (question: string, around: string): void => {
@@ -165,7 +165,7 @@ describe('words', () => {
       const said = around + question;
       assert.ok(terms.in(said).length === 0 || terms.mayBeIn(JSON.stringify([text(said)])));
     };
-    fc.assert(fc.property(texts, texts, holds), { seed: SEED, numRuns: 200 });
+    await fc.assert(fc.property(texts, texts, holds), { seed: SEED, numRuns: 200 });
   });
 });
 

@@ -1,7 +1,7 @@
 /** Cached messages and windows: the answers are those of the rows, byte for byte, whatever happened in between; and bounded. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ArchivePages } from '../../archiver/index.ts';
 import { RoleKind, windowNow, type Command, type NewMessage } from '../../src/contexts/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
@@ -120,8 +120,8 @@ function newest(rows: MemoryRows, cache: RenderCache, from: number, to: number):
 }
 
 describe('rendered messages', () => {
-  it('change no byte of an answer, over appends, cuts, edits, erasures, settings, calibration, trims, restored snapshots and purges', () => {
-    for (const bytesMax of [64 * 1024 * 1024, 6000, 0]) fc.assert(fc.property(step, (steps) => replay(steps, bytesMax)), { numRuns: 15 });
+  it('change no byte of an answer, over appends, cuts, edits, erasures, settings, calibration, trims, restored snapshots and purges', async () => {
+    for (const bytesMax of [64 * 1024 * 1024, 6000, 0]) await fc.assert(fc.property(step, (steps) => replay(steps, bytesMax)), { numRuns: 15 });
   });
 
   it('a cut reads again only the newest message of those that it keeps', (t) => {

@@ -2,7 +2,7 @@
  * Seed of generated tests, so that a checkout passes always or never. Importing this file fixes it for fast-check.
  * TEST_SEED sets another one; the long runs in test/property pass their own.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 export const SEED = Number(process.env['TEST_SEED'] ?? 1);
 if (!Number.isSafeInteger(SEED))

@@ -133,7 +133,7 @@ describe('imports run one way', () => {
       for (const specifier of importsOf(text).filter((one) => one.startsWith('.'))) {
         const to = normalize(join(dirname(path), specifier));
         const isAllowed = /^((cli|sdk)\/src|src\/base|src\/messages)\//.test(to) || ['src/contexts/index.ts', 'src/providers/index.ts'].includes(to);
-        assert.ok(isAllowed, `${path} imports ${to}: the command line runs on Node 20, without the packages of the server`);
+        assert.ok(isAllowed, `${path} imports ${to}: the command line runs without the packages of the server`);
       }
     }
   });
@@ -201,6 +201,10 @@ describe('habits', () => {
       return loaded.has('fast-check') && !loaded.has('test/support/seed.ts');
     });
     assert.ok(unseeded.length === 0, `a new seed at each run fails now and then; import test/support/seed.ts in ${unseeded.join(' ')}`);
+  });
+
+  test('tests wait for their generated cases', async () => {
+    for (const { path, text } of await sources('test')) assert.doesNotMatch(text, /(?<!await )fc\.assert\(/, `${path} would end before its cases have run`);
   });
 
   test('every source file has a header', async () => {

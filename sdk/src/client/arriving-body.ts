@@ -1,35 +1,28 @@
 /** The body of an answer while it arrives, to be read once: whole, or chunk by chunk. */
-import { Buffer } from './node-modules.ts';
+import { Buffer, type Controller } from './node-modules.ts';
 import type { BodyReader } from './send.ts';
 
 /** With more unread bytes, the sender is asked to pause. */
 const UNREAD_BYTES_MAX = 64 * 1024;
 const UTF_8 = new TextDecoder();
 
-/** Controls the sender of a body. */
-interface Source {
-  resume(): void;
-  cancel(): void;
-}
-
 export class ArrivingBody implements BodyReader {
-  readonly #source: Source;
+  readonly #source: Controller;
   readonly #chunks: Uint8Array[] = [];
   #unreadBytes = 0;
   #hasEnded = false;
   #failure: { readonly reason: unknown } | null = null;
   #wake: (() => void) | null = null;
 
-  constructor(source: Source) {
+  constructor(source: Controller) {
     this.#source = source;
   }
 
-  /** False asks the sender to pause until `resume`. */
-  push(chunk: Uint8Array): boolean {
+  push(chunk: Uint8Array): void {
     this.#chunks.push(chunk);
     this.#unreadBytes += chunk.length;
     this.#wake?.();
-    return this.#unreadBytes <= UNREAD_BYTES_MAX;
+    if (this.#unreadBytes > UNREAD_BYTES_MAX) this.#source.pause();
   }
 
   end(): void {
@@ -61,7 +54,7 @@ export class ArrivingBody implements BodyReader {
 
   async cancel(): Promise<void> {
     this.end();
-    this.#source.cancel();
+    this.#source.abort(new Error('cancelled'));
   }
 
   #more(): Promise<void> {

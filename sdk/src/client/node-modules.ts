@@ -1,23 +1,26 @@
 /**
  * The modules of Node.js and of undici that the client uses. The package is compiled without their
- * types. Loading this module fails unless undici 7 is installed.
+ * types. Loading this module fails unless undici has the major version of Node's own.
  */
 
-/** The callbacks that the dispatchers of all supported versions of Node.js know. */
+export interface Controller {
+  abort(reason: unknown): void;
+  pause(): void;
+  resume(): void;
+}
+
+type Lines = Readonly<Record<string, string | readonly string[] | undefined>>;
+
 interface Handler {
-  onConnect(abort: (reason: unknown) => void): void;
-  onHeaders(status: number, headers: readonly Bytes[], resume: () => void, text: string): boolean;
-  onData(chunk: Uint8Array): boolean;
-  onComplete(trailers: unknown): void;
-  onError(error: unknown): void;
+  onRequestStart(controller: Controller): void;
+  onResponseStart(controller: Controller, status: number, headers: Lines): void;
+  onResponseData(controller: Controller, chunk: Uint8Array): void;
+  onResponseEnd(): void;
+  onResponseError(controller: unknown, error: unknown): void;
 }
 
 interface Dispatcher {
   dispatch(options: object, handler: Handler): boolean;
-}
-
-interface Bytes extends Uint8Array {
-  toString(encoding?: 'latin1'): string;
 }
 
 interface Modules {
@@ -40,12 +43,15 @@ interface Modules {
 }
 type Require = <Name extends keyof Modules>(name: Name) => Modules[Name];
 
-const { process } = globalThis as unknown as { process: { getBuiltinModule: Require } };
+const { process } = globalThis as unknown as {
+  process: { getBuiltinModule: Require; versions: { undici: string } };
+};
 const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);
 
-// Without our optional dependency, the name may lead to the program's own version. Version 8
-// replaces the dispatcher of Node 22 and 24 when it is loaded, and so turns their proxy off.
-if (!require('undici/package.json').version.startsWith('7.')) throw new Error('needs undici 7');
+// Another major version may not see Node's dispatcher, and would replace it and its proxy.
+if (parseInt(require('undici/package.json').version) !== parseInt(process.versions.undici)) {
+  throw new Error("undici does not match Node's own");
+}
 // Makes Node install its dispatcher first, or undici would install its own.
 void new Headers();
 

@@ -56,6 +56,8 @@ export class EventRelay {
    */
   readonly #skipsOpening: boolean;
   readonly #decoder = new StringDecoder();
+  /** The parser gets only whole lines: it drops an unknown field that arrives in pieces. */
+  #unfinishedLine = '';
   readonly #parser = createParser({
     onComment: (comment) => this.#show({ text: `: ${comment}\n\n`, json: null, kind: 'comment' }),
     onEvent: (event) => this.#add(event),
@@ -74,13 +76,19 @@ export class EventRelay {
 
   /** Parses more bytes of the stream. Returns the text to send to the program now. */
   read(bytes: Buffer): string {
-    this.#parser.feed(this.#decoder.write(bytes));
+    const text = this.#decoder.write(bytes);
+    const end = Math.max(text.lastIndexOf('\n'), text.lastIndexOf('\r')) + 1;
+    if (end > 0) {
+      this.#parser.feed(this.#unfinishedLine + text.slice(0, end));
+      this.#unfinishedLine = '';
+    }
+    this.#unfinishedLine += text.slice(end);
     return this.#take();
   }
 
   /** Flushes the parser at the end of the body, whose last event may lack its blank line. */
   readEnd(): void {
-    if (!this.isOver) this.#parser.feed(`${this.#decoder.end()}\n\n`);
+    if (!this.isOver) this.#parser.feed(`${this.#unfinishedLine}${this.#decoder.end()}\n\n`);
   }
 
   /** Stops holding the events before the first output, and returns them. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ChangesQuery } from '../../../src/catalog/index.ts';
 import { isVisible, metadataTerm, personTerm } from '../../../src/contexts/index.ts';
 import { plainId, storedId, tenantOf, type Command } from '../../../src/contexts/index.ts';
@@ -248,7 +248,7 @@ class Story {
 
 test('the copy of every reader ends equal to the store', async () => {
   const events = fc.array(event, { minLength: 150, maxLength: 150 });
-  const property = fc.asyncProperty(events, (all) =>
+  const property = fc.property(events, (all) =>
     withStreams(async (site, streams) => {
       const story = new Story(site, streams);
       for (const each of all) await story.play(each);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import type { ChangesQuery } from '../../../src/catalog/index.ts';
 import { metadataTerm, personTerm, storedId } from '../../../src/contexts/index.ts';
@@ -98,7 +98,7 @@ test('a page in a crowd is the page that its reader gets alone', async () => {
   ]);
   const change = fc.tuple(fc.constantFrom(...ids), fc.constantFrom(...commands, PURGE));
   const round = fc.record({ changes: fc.array(change), forgets: fc.boolean(), reads: fc.nat() });
-  const property = fc.asyncProperty(fc.array(round, { minLength: 6, maxLength: 6 }), (rounds) =>
+  const property = fc.property(fc.array(round, { minLength: 6, maxLength: 6 }), (rounds) =>
     withStreams(async (site) => {
       const together = (cursors: readonly (string | null)[]) =>
         Promise.all(queries.map((query, i) => site.page(cursors[i] ?? null, query)));

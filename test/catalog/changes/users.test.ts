@@ -1,7 +1,7 @@
 /** A feed with `user` reports what enters and leaves her listing, and nothing else. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isVisible, personTerm, POSITION_FORMAT, shareOf } from '../../../src/contexts/index.ts';
 import type { Command } from '../../../src/contexts/index.ts';
 import { PURGE } from '../../contexts/models/restores.ts';
@@ -49,7 +49,7 @@ test('the copy of a reader with a user ends equal to her listing', async () => {
     forgets: fc.boolean(),
   });
   const events = fc.array(event, { minLength: 100, maxLength: 100 });
-  const property = fc.asyncProperty(events, async (all) => {
+  const property = fc.property(events, async (all) => {
     const site = await Site.open();
     const streams = new Streams(site);
     try {

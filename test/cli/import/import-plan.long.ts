@@ -1,7 +1,7 @@
 /** The reading half of `fastpaca import`, which needs no node: order, ids, times and refusals. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Refusal, type ForeignMessage } from '../../../cli/src/formats/index.ts';
 import { readTime } from '../../../cli/src/formats/times.ts';
 import type { ImportOptions } from '../../../cli/src/import/index.ts';
@@ -45,7 +45,7 @@ test('rows in any order are grouped and sorted', async () => {
     user(String(i), { chat_id: i % 3, created_at: `2025-03-14 09:30:00.0001${10 + i}+00` }),
   );
   await fc.assert(
-    fc.asyncProperty(fc.shuffledSubarray(rows, { minLength: rows.length }), async (shuffled) => {
+    fc.property(fc.shuffledSubarray(rows, { minLength: rows.length }), async (shuffled) => {
       assert.deepEqual(await texts([{ messages: shuffled }]), {
         0: '0 3 6 9',
         1: '1 4 7 10',
@@ -233,7 +233,7 @@ test('a sample with a wrong value is read or refused, but causes no crash', asyn
     {},
   ]);
   await fc.assert(
-    fc.asyncProperty(samples, fc.nat(60), wrong, async (records, index, value) => {
+    fc.property(samples, fc.nat(60), wrong, async (records, index, value) => {
       let count = -2;
       const changed: unknown[] = JSON.parse(
         JSON.stringify(records, (_key, old: unknown) => (count++ === index ? value : old)),

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createFormats } from '../../../cli/src/formats/index.ts';
 import { createClient, type Message } from '../../../sdk/src/index.ts';
 import { execute } from '../../support/programs.ts';
@@ -278,7 +278,9 @@ test('an export read back is the same conversation, whatever characters it has',
       .date({ min: new Date('0001-01-01'), max: new Date('9999-01-01'), noInvalidDate: true })
       .map((date) => date.toISOString()),
   });
-  const cases = fc.sample(fc.tuple(text, fc.array(message, { minLength: 1 })), 40);
+  const cases = await fc.sample(fc.tuple(text, fc.array(message, { minLength: 1 })), {
+    numRuns: 40,
+  });
   await Promise.all(
     cases.map(([title, messages], i) =>
       client.context(`from-${i}`, { metadata: { title } }).append(messages),

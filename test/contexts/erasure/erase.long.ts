@@ -1,7 +1,7 @@
 /** Erased messages of contexts that go on: no row holds a word of them, and all else is as it was. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CALL_FORMAT, windowAt, type Command, type NewMessage } from '../../../src/contexts/index.ts';
 import { replyError } from '../../../src/queries/reply-errors.ts';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, result, system, text, textOf, tool, user, type Part, projected } from '../../support/contexts-fixture.ts';
@@ -36,7 +36,7 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
 describe('erased messages', () => {
   it('of any conversation leave no word in any row, and earlier windows either as they were or refused', async () => {
     await fc.assert(
-      fc.asyncProperty(steps, fc.infiniteStream(anyParts), fc.nat(), async (given, parts, anyRewind) => {
+      fc.property(steps, fc.iterator(anyParts, { minLength: Infinity }), fc.nat(), async (given, parts, anyRewind) => {
         const rows = created({ tokenBudget: 400, policy: policy({ limit: 12 }) });
         let count = 0;
         const next = (): NewMessage => {

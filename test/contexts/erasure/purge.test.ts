@@ -1,7 +1,7 @@
 /** Purging and ttl: from the one entry on there is no such context, and in the end no row holds a word of it. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, type Command, type CommandOf } from '../../../src/contexts/index.ts';
 import { append, call, codeOf, compact, created, MemoryRows, message, policy, put, system, text, textOf, TOMBSTONE, tool, usage, user } from '../../support/contexts-fixture.ts';
 import { commands } from '../models/windows.ts';
@@ -111,8 +111,8 @@ describe('a purge', () => {
     assert.deepEqual([...rows.stored].filter(([name]) => name.includes('|c2|')), before);
   });
 
-  it('of any generated conversation leaves the header alone, the same everywhere', () => {
-    fc.assert(
+  it('of any generated conversation leaves the header alone, the same everywhere', async () => {
+    await fc.assert(
       fc.property(commands, fc.nat(60), (given, tailKeep) => {
         const replicas = [new MemoryRows(), new MemoryRows()];
         for (const rows of replicas) {

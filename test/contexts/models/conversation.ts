@@ -4,7 +4,7 @@
  * earlier window.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { decodeMessageRow, inWindow, PartRole, rowLinks, rowParts, windowAt, type Command, type ContextEvent } from '../../../src/contexts/index.ts';
 import { Cuts, versionOfSeq } from '../../../src/contexts/records/window-history.ts';
 import { PROVIDERS, renderFor } from '../../../src/providers/provider-formats.ts';

@@ -1,6 +1,6 @@
 /** Generated commands for drafts, and a model that keeps them as lists. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { findDraftRow, listDrafts, readDraft, readDraftChunks, type Command, type CommandOf, type DraftEnd, type Reply } from '../../../src/contexts/index.ts';
 import { type append, finishDraft, type MemoryRows, textOf, user } from '../../support/contexts-fixture.ts';
 import { DRAFT_ROW_BYTES } from '../../../src/contexts/commands/drafts.ts';

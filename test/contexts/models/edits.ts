@@ -1,6 +1,6 @@
 /** Generated commands that change earlier messages, and a list of messages to hold the log against. */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { append, codeOf, compact, textOf, type MemoryRows } from '../../support/contexts-fixture.ts';
 import { anyMessage, anyPut } from './windows.ts';
 import { PartRole, Removals, copyCommand, decodeMessageRow, rowParts, type Command, type CommandOf, type NewMessage, type Outcome, type RowKey, type Table } from '../../../src/contexts/index.ts';

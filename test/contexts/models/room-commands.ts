@@ -1,5 +1,5 @@
 /** Generated commands of three people and a backend, with few texts, so that messages often recur. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Command } from '../../../src/contexts/index.ts';
 import { append, assistant, call, finishDraft, message } from '../../support/contexts-fixture.ts';
 import { result, system, text, tool } from '../../support/contexts-fixture.ts';

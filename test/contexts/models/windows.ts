@@ -4,7 +4,7 @@
  * scratch.
  */
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { compactionDue, cutTarget, triggerTokens } from '../../../src/contexts/records/budget.ts';
 import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Policy, RoleKind, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
 import { findFirstMessages } from '../../../src/contexts/window/first-messages.ts';

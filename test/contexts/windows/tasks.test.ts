@@ -1,7 +1,7 @@
 /** A conversation of the gateway keeps the user's tasks, and never an earlier one without the later ones. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   projectView,
   windowAt,
@@ -134,7 +134,7 @@ it('a remark that leaves with its step takes the earlier tasks with it', () => {
   }
 });
 
-it('no generated window has a task without all later ones, under any policy and budget', () => {
+it('no generated window has a task without all later ones, under any policy and budget', async () => {
   const tokens = fc.oneof(fc.integer({ min: 1, max: 60 }), fc.integer({ min: 1, max: 900 }));
   const event = fc.tuple(fc.constantFrom(...Object.values(EVENTS)), tokens, fc.nat(BUDGET));
   const events = fc.array(event, { minLength: 15, maxLength: 30 });
@@ -173,5 +173,5 @@ it('no generated window has a task without all later ones, under any policy and 
       if (change.pinsFirstMessages !== false) assert.ok(stored.includes(2), 'the rules stay');
     }
   });
-  fc.assert(property, { numRuns: 60, seed: SEED, endOnFailure: true });
+  await fc.assert(property, { numRuns: 60, seed: SEED, endOnFailure: true });
 });

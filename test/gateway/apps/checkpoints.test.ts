@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { lazyMap } from '../../../src/gateway/lazy-map.ts';
 import { LruCache } from '../../../src/base/lru-cache.ts';
 import { HistoryHasher, type Checkpoint } from '../../../src/gateway/find/fingerprints.ts';
@@ -74,7 +74,7 @@ test('a request has all its messages, however many', () => {
   }
 });
 
-test('the digests are the same however a history grows, shrinks or changes', () => {
+test('the digests are the same however a history grows, shrinks or changes', async () => {
   const change = fc.record({
     removed: fc.nat(6),
     added: fc.array(fc.constantFrom('Q1', 'Q2', 'A1', 'A2', 't'), {
@@ -94,5 +94,5 @@ test('the digests are the same however a history grows, shrinks or changes', () 
       check(cache, [...words.slice(0, -removed), 'Q3'], request);
     }
   });
-  fc.assert(property, { numRuns: 50 });
+  await fc.assert(property, { numRuns: 50 });
 });

@@ -1,7 +1,7 @@
 /** The messages of a request that stand for a window. A word's first letter is its role; `c` is a call and `r` its result. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { chooseMessages } from '../../../src/gateway/prompts/cut-request.ts';
 import { SEED } from '../../support/seed.ts';
 import { messagesOf } from './words.ts';
@@ -50,7 +50,7 @@ for (const [name, request, window, chosen, options] of CASES) {
   });
 }
 
-test('no generated choice has a task without all later ones, whatever the window has', () => {
+test('no generated choice has a task without all later ones, whatever the window has', async () => {
   const step = fc.constantFrom('A# Q#', 'A# Qgo', 'A# O#', 'A# Q# L#', 'A# L# Q#', 'c# r#');
   const steps = fc.array(step, { minLength: 2, maxLength: 12 });
   const options = fc.record({
@@ -74,5 +74,5 @@ test('no generated choice has a task without all later ones, whatever the window
     const kept = tasks.filter((i) => chosen.includes(i));
     assert.deepEqual(kept, tasks.slice(-kept.length));
   });
-  fc.assert(property, { numRuns: 200, seed: SEED, endOnFailure: true });
+  await fc.assert(property, { numRuns: 200, seed: SEED, endOnFailure: true });
 });

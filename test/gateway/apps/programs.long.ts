@@ -1,7 +1,7 @@
 /** Several programs use one application's URL at once, and each changes its history as it likes. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { json, say, type Seen } from '../../support/model/index.ts';
 import '../../support/seed.ts';
 import { textsOf, user } from '../calls/setup.ts';
@@ -98,7 +98,7 @@ async function play(app: string, { sends, prompt, steps }: Program): Promise<Mes
 test('the model gets each request as it came, each answer is billed once, and each chat can be read', async () => {
   let runs = 0;
   model.next.push(serve);
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(program, { minLength: 2, maxLength: 4 }),
     async (programs) => {
       const app = `play-${runs++}`;

@@ -1,7 +1,7 @@
 /** Whatever a program sends of its history, the stored conversation is the program's. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { ROUNDS } from '../../support/seed.ts';
@@ -26,7 +26,7 @@ const program = fc.record({
 
 test('programs that send all, the tail or the new message, with edits, retries and repeats', async () => {
   let count = 0;
-  const play = fc.asyncProperty(program, async ({ sends, api, hasPrompt, steps }) => {
+  const play = fc.property(program, async ({ sends, api, hasPrompt, steps }) => {
     const id = `play-${count++}`;
     const prompt = hasPrompt ? [{ role: 'system', content: 'S' }] : [];
     const history: { role: string; content: string }[] = [];

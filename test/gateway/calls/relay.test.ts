@@ -198,6 +198,12 @@ for (const [name, [text, expected]] of Object.entries(ENDINGS)) {
   });
 }
 
+test('a field named error may arrive in pieces', async (t) => {
+  const pieces = [delta('A'), 'err', 'or: {"code"', ':"a"}', '\n\n', DONE];
+  const { outcome } = await startTurn(t).relay(whole(SSE, ...pieces));
+  assert.partialDeepStrictEqual(outcome, { error: { code: 'a' } });
+});
+
 test('an opening is shown after two seconds, and not again by the next attempt', async (t) => {
   const { relay, body, pass, reply, got } = startTurn(t);
   const relayed = relay();

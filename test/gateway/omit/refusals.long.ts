@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Message } from '../../../sdk/src/client/types.ts';
 import { requestNoteOf, sizeText } from '../../../cli/src/diagnostics/own-requests.ts';
 import {
@@ -30,9 +30,9 @@ const chats = fc.record({
   place: fc.nat(),
 });
 
-test('a chat goes on without one refused content, and in the end lacks no other', () =>
-  fc.assert(
-    fc.asyncProperty(chats, causes, async ({ way, turns, place }, { kind, words }) => {
+test('a chat goes on without one refused content, and in the end lacks no other', async () =>
+  await fc.assert(
+    fc.property(chats, causes, async ({ way, turns, place }, { kind, words }) => {
       const chat = await new PhotoChat(way).talk(turns);
       const other = await new PhotoChat(way).talk(turns);
       const turn = 1 + (place % turns);

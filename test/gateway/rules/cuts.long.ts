@@ -1,7 +1,7 @@
 /** A cut keeps what the user asked, in each way through the gateway. Each chat has a model of its own. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ModelSizes } from '../../../src/models/model-sizes.ts';
 import { SUMMARY_PREFIX } from '../../../src/reads/index.ts';
 import { json, say, type Seen } from '../../support/model/index.ts';
@@ -162,7 +162,7 @@ for (const url of ['apps', 'contexts'] as const) {
     const outputs = fc.array(fc.integer({ min: 210, max: 350 }), { maxLength: 3 });
     const tasks = fc.array(fc.tuple(fc.nat(85), outputs), { minLength: 25, maxLength: 30 });
     let runs = 0;
-    const property = fc.asyncProperty(apis, tasks, async (api, given) => {
+    const property = fc.property(apis, tasks, async (api, given) => {
       const send = agent(`made-${url}-${++runs}`, { url, ...api, stream: false }, 4000);
       const texts = given.flatMap(([length, sizes], i) => [
         `TASK-${i} ${words(length)}`,

@@ -1,7 +1,7 @@
 /** Model calls in each API and at each URL, interleaved with generated changes of their logs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { json, say, type Seen } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
 import { ROUNDS } from '../../support/seed.ts';
@@ -123,7 +123,7 @@ async function converse(way: (typeof WAYS)[number], turns: readonly Change[][]) 
 test('no stored answer follows a question that the model was not asked', async () => {
   const anyChange = fc.record({ kind: fc.constantFrom(...KINDS), back: fc.nat(2) });
   const turns = fc.array(fc.array(anyChange, { maxLength: 3 }), { minLength: 4, maxLength: 6 });
-  const chats = fc.sample(turns, WAYS.length * ROUNDS);
+  const chats = await fc.sample(turns, { numRuns: WAYS.length * ROUNDS });
   const statuses: string[] = [];
   for (const [i, chat] of chats.entries()) {
     const way = WAYS[i % WAYS.length] ?? assert.fail();

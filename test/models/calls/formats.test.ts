@@ -1,7 +1,7 @@
 /** A model call writes and reads fewer rows from format 11 on, and all that readers see stays the same. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import {
   listAside,
   listDrafts,
@@ -109,7 +109,7 @@ test('the open draft of a turn has no row of its own from format 11 on', () => {
   assert.deepEqual(keysIn(TURN_FORMAT), ['']);
 });
 
-test('drafts and costs are those of format 10, whenever the format switches', () => {
+test('drafts and costs are those of format 10, whenever the format switches', async () => {
   const steps = fc.array(fc.tuple(step, fc.nat(8)), { maxLength: 30, size: 'max' });
   const property = fc.property(steps, fc.nat(4), (taken, switchAt) => {
     const [before, after] = [newRows(), newRows()];
@@ -125,5 +125,5 @@ test('drafts and costs are those of format 10, whenever the format switches', ()
       for (const key of draftKeys(after)) assert.ok(listed.includes(key), `${key} is left over`);
     }
   });
-  fc.assert(property, { numRuns: 300 * ROUNDS });
+  await fc.assert(property, { numRuns: 300 * ROUNDS });
 });

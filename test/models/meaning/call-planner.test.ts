@@ -1,7 +1,7 @@
 /** The planner against simulated servers, in simulated time. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CallPlanner } from '../../../src/models/meaning/call-planner.ts';
 import type { CallResult, Outcome, PlannedCall } from '../../../src/models/meaning/call-planner.ts';
 import { ROUNDS } from '../../support/seed.ts';
@@ -150,7 +150,7 @@ const TEXT = fc.oneof(
   { weight: 1, arbitrary: fc.constant(POISON) },
 );
 
-test('every text that the server takes gets its vector, and is paid for at most twice', () => {
+test('every text that the server takes gets its vector, and is paid for at most twice', async () => {
   const texts = fc.array(TEXT, { minLength: 1, maxLength: 150, size: 'max' });
   const property = fc.property(SERVER, texts, between(1, 3), (server, all, bills) => {
     const { skipped, payments } = new Simulation(server).run(all, bills);
@@ -158,7 +158,7 @@ test('every text that the server takes gets its vector, and is paid for at most 
     assert.deepEqual(new Set(skipped), new Set(refused));
     assert.ok(Math.max(...payments.values()) <= 2);
   });
-  fc.assert(property, { numRuns: 300 * ROUNDS });
+  await fc.assert(property, { numRuns: 300 * ROUNDS });
 });
 
 test('a call that was too large is not repeated at that size', () => {

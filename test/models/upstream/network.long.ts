@@ -17,7 +17,10 @@ const directory = newDirectory();
 const authority = await Authority.create(directory, 'company');
 const pair = await authority.issue('models', { names: 'DNS:models.test,IP:127.0.0.1' });
 const tls = { cert: await readFile(pair.cert), key: await readFile(pair.key) };
-const secure = await startRawUpstream(createTlsServer(tls));
+// It offers HTTP/2, as providers do, and fails a node that accepts.
+const secure = await startRawUpstream(
+  createTlsServer({ ...tls, ALPNProtocols: ['h2', 'http/1.1'] }),
+);
 const plain = await startRawUpstream();
 
 /** The targets that the proxy was asked for. It leads only to the two stand-ins. */

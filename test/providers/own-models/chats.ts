@@ -2,7 +2,7 @@
  * Random conversations as applications write them, and the windows that they would send. Every
  * text has a mark such as `[user:17]`, which tells what a prompt has lost.
  */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Dialect } from '../../../src/messages/dialects.ts';
 import type { Command, NewMessage, ProjectionElement } from '../../../src/contexts/index.ts';
 import { renderFor } from '../../../src/providers/provider-formats.ts';
@@ -136,9 +136,9 @@ class Player {
 }
 
 /** `count` windows, of which one conversation gives at most `each`: its last ones. */
-export function sampleWindows(count: number, seed: number, each = count): Window[] {
+export async function sampleWindows(count: number, seed: number, each = count): Promise<Window[]> {
   const windows: Window[] = [];
-  for (const chat of fc.sample(anyChat, { numRuns: count, seed })) {
+  for (const chat of await fc.sample(anyChat, { numRuns: count, seed })) {
     if (windows.length >= count) break;
     const player = new Player(chat);
     player.play();

@@ -1,7 +1,7 @@
 /** Messages of Chat Completions as they are returned, and dialects, through the API. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DIALECTS, dialectOf } from '../../../src/messages/dialects.ts';
 import { PROVIDERS, ProviderWindow, renderFor } from '../../../src/providers/provider-formats.ts';
 import { HI, startApi } from '../../http/tables.ts';
@@ -266,7 +266,7 @@ it("Claude's thinking through a gateway returns until a cut", async () => {
   }
 });
 
-it('a growing window has the bytes of one that is rendered at once, in every dialect', () => {
+it('a growing window has the bytes of one that is rendered at once, in every dialect', async () => {
   const formats = fc.constantFrom(...PROVIDERS);
   const grows = fc.property(
     anyHistory,
@@ -289,7 +289,7 @@ it('a growing window has the bytes of one that is rendered at once, in every dia
       }
     },
   );
-  fc.assert(grows, { numRuns: 60, seed: 1 });
+  await fc.assert(grows, { numRuns: 60, seed: 1 });
 });
 
 table(

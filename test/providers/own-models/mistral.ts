@@ -1,5 +1,5 @@
 /** The validator of mistral-common as a judge of windows in the dialect `mistral`. */
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { dialectOf } from '../../../src/messages/dialects.ts';
 import { append, MemoryRows, user } from '../../support/contexts-fixture.ts';
 import { anyHistory } from '../histories.ts';
@@ -12,12 +12,12 @@ export async function refusalsOfMistral(
   seed: number,
   dialect = 'mistral',
 ): Promise<string[]> {
-  const damaged = fc.sample(anyHistory, { numRuns: count >> 1, seed }).map((history) => {
+  const damaged = (await fc.sample(anyHistory, { numRuns: count >> 1, seed })).map((history) => {
     const rows = new MemoryRows();
     for (const command of [...history, append([user()])]) rows.run(command);
     return rows.window().elements;
   });
-  const windows = [...damaged, ...sampleWindows(count - damaged.length, seed)];
+  const windows = [...damaged, ...(await sampleWindows(count - damaged.length, seed))];
   const requests = windows.map((window) => messagesOf(window, dialectOf('', dialect)));
   const reasons = await python<(string | null)[]>(['judge_mistral.py'], requests);
   return reasons.flatMap((reason, i) =>

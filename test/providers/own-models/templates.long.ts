@@ -28,7 +28,7 @@ function dialectFor(file: string): Dialect {
 test('no chat template refuses a window of its dialect, or loses a text of it', async () => {
   const folder = modelFile('templates');
   const files = readdirSync(folder).map((name) => join(folder, name));
-  const windows = sampleWindows(WINDOWS, SEED, 3);
+  const windows = await sampleWindows(WINDOWS, SEED, 3);
   const requests: Record<string, unknown[][]> = {};
   const runOf = (file: string, dialect: Dialect): string[] => {
     const key = JSON.stringify(dialect);

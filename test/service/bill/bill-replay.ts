@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { calcPrice } from '@pydantic/genai-prices';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createClient, type Bill, type Client, type Context } from '../../../sdk/src/index.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
 import { DAY_MS } from '../../../src/base/time.ts';
@@ -51,7 +51,7 @@ export async function replay(
   const numbers = Array.from({ length: conversations }, (_, i) => first + i);
   await inTurns(numbers, AT_ONCE, async (i) => {
     const seeded = { seed: SEED * 1_000_003 + i, numRuns: DRAWS, unbiased: true };
-    const draws = fc.sample(fc.nat(), seeded);
+    const draws = await fc.sample(fc.nat(), seeded);
     const draw: Draw = (below) => (draws.pop() ?? assert.fail('too few draws')) % below;
     const user = `u-${draw(1 + (conversations >> 3))}`;
     ledger.push(...(await converse(client, { id: `${PREFIX}${i}`, user }, draw)));

@@ -1,7 +1,7 @@
 /** Calls without a context: the ledger's commands, and its sums as GET /v1/costs reads them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DAY_MS } from '../../../src/base/time.ts';
 import { parsePrices } from '../../../src/config/prices-file.ts';
 import {
@@ -118,22 +118,18 @@ test('calls of any size, cache and tier cost the same after a purge', async () =
   });
   const model = fc.constantFrom('tiered', 'claude-sonnet-4-5', 'gemini-2.5-pro', 'gpt-5');
   const call = fc.record({ model, usage, service_tier: fc.constantFrom('flex', 'default') });
-  const property = fc.asyncProperty(
-    fc.array(call, { maxLength: 40, size: 'max' }),
-    async (calls) => {
-      const { rows, sums, report } = open();
-      rows.create('c');
-      for (const [i, fields] of calls.entries())
-        report(await readReport({ id: `${i}`, ...fields }));
-      const { total } = await sums();
-      rows.run({ type: 'purge', context: 'c' });
-      const { without_context: moved } = await sums();
-      // Each call was rounded to a billionth of a dollar.
-      assert.ok(Math.abs(moved.priced_usd - total.priced_usd) <= calls.length / 1e9);
-      const amounts = { usd: null, priced_usd: null };
-      assert.deepEqual({ ...moved, ...amounts }, { ...total, ...amounts });
-    },
-  );
+  const property = fc.property(fc.array(call, { maxLength: 40, size: 'max' }), async (calls) => {
+    const { rows, sums, report } = open();
+    rows.create('c');
+    for (const [i, fields] of calls.entries()) report(await readReport({ id: `${i}`, ...fields }));
+    const { total } = await sums();
+    rows.run({ type: 'purge', context: 'c' });
+    const { without_context: moved } = await sums();
+    // Each call was rounded to a billionth of a dollar.
+    assert.ok(Math.abs(moved.priced_usd - total.priced_usd) <= calls.length / 1e9);
+    const amounts = { usd: null, priced_usd: null };
+    assert.deepEqual({ ...moved, ...amounts }, { ...total, ...amounts });
+  });
   await fc.assert(property, { seed: SEED, numRuns: 30 });
 });
 

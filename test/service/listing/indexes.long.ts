@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { groupOf } from '../../../src/base/context-id.ts';
 import { DAY_MS, dayOf } from '../../../src/base/time.ts';
 import { parsePrices } from '../../../src/config/prices-file.ts';
@@ -313,11 +313,8 @@ test('listings, sums and queues equal a scan, through writes, restarts and new p
     replica.run(id, { type: 'model_call', context: id, version: 0, ...counts });
   }
   for (const state of replica.states) state.format = contexts.COMMAND_FORMAT;
-  for (const { writes, event, questions } of fc.sample(ROUND, {
-    seed: SEED,
-    numRuns: 40,
-    unbiased: true,
-  })) {
+  const rounds = await fc.sample(fc.noBias(ROUND), { seed: SEED, numRuns: 40 });
+  for (const { writes, event, questions } of rounds) {
     // Writes meet builds and updates that are under way.
     const work: Promise<unknown>[] = [replica.indexes.build()];
     for (const [i, [id, command, waitMs]] of writes.entries()) {

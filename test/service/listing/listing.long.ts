@@ -1,7 +1,7 @@
 /** Listings over real storage: order, pages, filters, nodes that host only some groups, and what a page may cost. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ConfState } from '../../../raft/types.ts';
 import { decodeConfig, decodeHeader, metadataTerm, type Command, type ContextConfig, type ContextHeader, type Outcome, type RowKey, type Table } from '../../../src/contexts/index.ts';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
@@ -419,9 +419,9 @@ describe('listing', () => {
   });
 });
 
-test('ids compare as their UTF-8 bytes do', () => {
+test('ids compare as their UTF-8 bytes do', async () => {
   const id = fc.string({ unit: fc.constantFrom('a', 'b', 'é', '\ud7ff', '\ue000', '\uffff', '🦙', '\u{10ffff}', 'z') });
-  fc.assert(fc.property(id, id, (a, b) => assert.equal(Math.sign(compareIds(a, b)), Buffer.compare(Buffer.from(a), Buffer.from(b)))), { numRuns: 5000 });
+  await fc.assert(fc.property(id, id, (a, b) => assert.equal(Math.sign(compareIds(a, b)), Buffer.compare(Buffer.from(a), Buffer.from(b)))), { numRuns: 5000 });
 });
 
 test('a cursor is good for its own query only, and not when it was changed', () => {
