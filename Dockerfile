@@ -9,7 +9,7 @@
 ARG NODE_IMAGE
 ARG BASE_IMAGE
 # Dependabot reads only FROM lines without arguments. buildah 1.28 skips a stage that only the default of an ARG names.
-FROM node:26.10.0-trixie-slim AS default-node
+FROM node:26.15.1-trixie-slim AS default-node
 FROM debian:13.7-slim AS default-base
 
 FROM ${NODE_IMAGE:-default-node} AS build

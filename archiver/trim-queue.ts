@@ -77,8 +77,10 @@ export class Trims {
   add(writer: GroupWriter, context: string): void {
     const header = this.#header(context);
     if (!isVisible(header) || !hasTrimmable(header, this.#node.tailKeep)) return;
-    const queue: GroupQueue = this.#queues.get(writer) ?? { flushes: [], newest: new Map() };
-    this.#queues.set(writer, queue);
+    const queue = this.#queues.getOrInsertComputed(writer, () => ({
+      flushes: [],
+      newest: new Map(),
+    }));
     if (queue.flushes.length >= QUEUED_MAX) return;
     const flushed = { ack: watermarksOf(context, header), written: writer.written() };
     queue.flushes.push(flushed);

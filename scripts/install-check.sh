@@ -5,15 +5,12 @@
 #   npm run test:install [-- npm git npm12 pnpm bun binary pip]
 #
 # Each way has an empty home folder and environment. Under root it also runs as `nobody`, with the
-# checkout hidden. All ways but binary and pip need the Nodes of test/tools/install.sh.
+# checkout hidden.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 END_TO_END=(test/{admin/start,install/on-demand}.long.ts)
-TOOLS=/opt/fastpaca-test-tools
-# Each major version that the package supports is tried once; the end-to-end tests run on 26.
-declare -A NODES=([npm]=20 [git]=20 [npm12]=22 [pnpm]=24 [bun]=24)
-MANAGERS=(npm@12.2.3 pnpm@12.30.1 bun@1.5.0)
+MANAGERS=(npm@12.2.3 pnpm@12.31.0 bun@1.5.0)
 SYSTEM_PATH=/usr/local/bin:/usr/bin:/bin
 NOBODY=65534
 
@@ -22,9 +19,6 @@ for way; do
   if [[ ! $way =~ ^(npm|git|npm12|pnpm|bun|binary|pip)$ ]]; then
     echo "Unknown way in: $way. Choose from npm, git, npm12, pnpm, bun, binary and pip." >&2
     exit 2
-  elif [[ -v NODES[$way] && ! -x $TOOLS/node-${NODES[$way]}/bin/node ]]; then
-    echo "Node ${NODES[$way]} is missing: run test/tools/install.sh" >&2
-    exit 1
   fi
 done
 
@@ -70,7 +64,7 @@ prepare_downloads() {
 
 first_window() {
   local way=$1 home="$work/$1 user" path=$work/bin isolate=() port
-  if [[ -v NODES[$way] ]]; then path=$TOOLS/node-${NODES[$way]}/bin:$SYSTEM_PATH; fi
+  if [[ ! $way =~ binary|pip ]]; then path=$(dirname "$(command -v node)"):$SYSTEM_PATH; fi
   if [[ $way =~ npm12|pnpm|bun ]]; then path=$work/node_modules/.bin:$path; fi
   port=$(node --eval "import('./test/support/ports.ts').then(async ({ freePort }) =>
     console.log(String(await freePort())))")

@@ -8,4 +8,5 @@ case ${npm_command-} in ci | exec) exit ;; esac
 # An install without the devDependencies has no bundler.
 [ -d node_modules/rolldown ] || exit 0
 
+node cli/check-node.js
 npm run --silent build

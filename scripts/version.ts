@@ -40,6 +40,6 @@ for (const [file, patterns] of Object.entries(COPIES)) {
 
 if (args.includes('--check') && outdated.size > 0) {
   const files = [...outdated.keys()].join(', ');
-  fail(`The version is not ${version} in ${files}; run npx node scripts/version.ts`);
+  fail(`The version is not ${version} in ${files}; run node scripts/version.ts`);
 }
 for (const [file, text] of outdated) writeFileSync(file, text);

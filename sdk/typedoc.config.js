@@ -65,6 +65,9 @@ function load(app) {
 export default {
   name: 'JavaScript client reference',
   entryPoints: ['src/index.ts'],
+  // TypeDoc's compiler is older than the client's, and lacks its newest libraries.
+  compilerOptions: { lib: ['esnext', 'dom', 'dom.asynciterable'] },
+  skipErrorChecking: true,
   plugin: ['typedoc-plugin-markdown', load],
   theme: 'reference',
   outputs: [{ name: 'markdown', path: '.' }],

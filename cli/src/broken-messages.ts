@@ -5,7 +5,6 @@ import { partType } from '../../src/messages/part-types.ts';
 import { classifyPart, NO_ID, toolNameOf } from '../../src/messages/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';
 import { isEmptyText } from '../../src/providers/index.ts';
-import { collect } from '../../sdk/src/adapters/history.ts';
 import type { Context, Message, NewPart } from '../../sdk/src/index.ts';
 
 /** A repetition after a longer time is meant. */
@@ -29,7 +28,7 @@ export interface Examined {
 export async function examine(context: Context): Promise<Examined> {
   const { version, policy, needs_compaction: isDue } = await context.info();
   const awaitsSummary = isDue && policy.strategy === 'summary';
-  return { context, version, awaitsSummary, found: findProblems(context.id, await collect(context.messages({ attachments: 'links' }))) };
+  return { context, version, awaitsSummary, found: findProblems(context.id, await Array.fromAsync(context.messages({ attachments: 'links' }))) };
 }
 
 /** Fails with `conflict` if somebody has changed the conversation since. */

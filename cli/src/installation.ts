@@ -9,8 +9,6 @@ export type Entries = Readonly<
   Record<'node' | 'cluster' | 'backup', (() => Promise<unknown>) | null>
 >;
 
-/** Version of the Node to fetch where this one cannot serve. null: the launcher has chosen one. */
-export const SERVER_NODE: string | null = null;
 export const ENTRIES: Entries = {
   node: entryAt('src/main.ts'),
   cluster: entryAt('src/admin/local-cluster.ts'),

@@ -3,7 +3,7 @@ import type { Client, ContextEntry, ContextsQuery } from '../../sdk/src/index.ts
 import { scopeWithin } from '../../src/base/rights.ts';
 import { forbidden, type Access } from './access.ts';
 import type { Session } from './connection.ts';
-import { collect, ifExists } from '../../sdk/src/adapters/history.ts';
+import { ifExists } from '../../sdk/src/adapters/history.ts';
 
 /** The client refuses a `user` that is undefined. */
 type Query = Omit<ContextsQuery, 'user'> & { readonly user?: string | undefined };
@@ -40,7 +40,7 @@ export async function firstContexts(
   session: Session,
   query: Query & { readonly limit: number },
 ): Promise<ContextEntry[]> {
-  const found = await collect(eachContext(session, query));
+  const found = await Array.fromAsync(eachContext(session, query));
   const { order = 'id', direction, limit } = query;
   const sign = direction === 'desc' ? -1 : 1;
   // A context that was read by its id has no last_message_at.

@@ -1,8 +1,7 @@
 /** Runs the server in this process, so that signals and the exit code are those of the server. */
 import type { Command } from 'commander';
 import { CliError, ExitCode } from './errors.ts';
-import { ENTRIES, SERVER_NODE, type Entries } from './installation.ts';
-import { chooseNode, rerunOnNode } from './server-node.ts';
+import { ENTRIES, type Entries } from './installation.ts';
 
 /** Options of all commands that describe a client, and those of a node in their place. */
 const CLIENT_OPTIONS = {
@@ -12,21 +11,13 @@ const CLIENT_OPTIONS = {
   key: '--tls-key',
 };
 
-/** With one of these, the server's code exits without taking requests. */
-const OFFLINE_OPTIONS = ['--help', '-h', '--help-start', '--check', '--restore'];
-
 export async function runServer(entry: 'node' | 'cluster', args: readonly string[]): Promise<void> {
-  await loadEntry(entry, ['--dotenv', ...args]);
+  process.argv = [...process.argv.slice(0, 2), '--dotenv', ...args];
+  await loadEntry(entry);
 }
 
-/**
- * Loads code of the server, with `args` as the arguments of the process. Resolves to null if the
- * whole command has run on a newer Node instead.
- */
-export async function loadEntry<Module>(
-  entry: keyof Entries,
-  args = process.argv.slice(2),
-): Promise<Module | null> {
+/** Loads code of the server. */
+export async function loadEntry<Module>(entry: keyof Entries): Promise<Module> {
   const load = ENTRIES[entry];
   if (load === null) {
     const verb = entry === 'backup' ? 'read' : 'run';
@@ -35,13 +26,6 @@ export async function loadEntry<Module>(
       `this installation cannot ${verb} a ${entry}: use the package 'fastpaca', the binary or a checkout`,
     );
   }
-  const willListen = entry !== 'backup' && !args.some((arg) => OFFLINE_OPTIONS.includes(arg));
-  const newer = SERVER_NODE === null ? null : chooseNode(SERVER_NODE, { willListen });
-  if (newer !== null) {
-    await rerunOnNode(newer);
-    return null;
-  }
-  process.argv = [...process.argv.slice(0, 2), ...args];
   return (await load()) as Module;
 }
 

@@ -3,7 +3,7 @@ import { Context } from 'client/context.ts';
 import { hasCode } from 'client/errors.ts';
 import { Transport, type Call } from 'client/transport.ts';
 import type { ContextEntry, Erased } from 'client/types.ts';
-import { ExactNumber } from '../../src/base/exact-json.ts';
+import { reviveSpelt } from '../../src/base/exact-json.ts';
 import { scopeOf } from '../access.ts';
 import { client, options } from '../api.ts';
 import { tenant } from '../route.ts';
@@ -12,13 +12,8 @@ import { exportLine } from './export-line.ts';
 /** Its reads are in the audit trail whatever the key, and long numbers keep their digits. */
 class ExportTransport extends Transport {
   override send<T>(call: Call): Promise<T> {
-    return super.send({ ...call, headers: { 'fastpaca-purpose': 'export' }, reviver: keepDigits });
+    return super.send({ ...call, headers: { 'fastpaca-purpose': 'export' }, reviver: reviveSpelt });
   }
-}
-
-function keepDigits(_name: string, value: unknown, { source }: { source?: string } = {}): unknown {
-  const isChanged = typeof value === 'number' && source !== undefined && String(value) !== source;
-  return isChanged ? new ExactNumber(source) : value;
 }
 
 /** One filter for each prefix of the key. An erasure by filter takes none of its single ids. */

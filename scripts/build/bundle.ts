@@ -40,7 +40,7 @@ export async function bundle(dir: string, options: Options): Promise<string[]> {
     input: { fastpaca: 'cli/src/main.ts', ...entries },
     platform: 'node',
     external: isExternal,
-    transform: { target: 'node20.19' },
+    transform: { target: 'node26.10' },
     plugins: [replacements, threads()],
     checks: { pluginTimings: false },
     onLog: (level, log, report) => report(level === 'warn' ? 'error' : level, log),

@@ -1,8 +1,6 @@
 /** Takes the place of cli/src/installation.ts in the package and in the binary. */
 import type { Entries } from '../../cli/src/installation.ts';
-import manifest from '../../package.json' with { type: 'json' };
 
-export const SERVER_NODE = manifest.devDependencies.node;
 export const ENTRIES: Entries = {
   node: () => import('../../src/main.ts'),
   cluster: () => import('../../src/admin/local-cluster.ts'),

@@ -4,7 +4,7 @@
  */
 import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
-import { collect, ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
+import { ifExists, LAYOUT, layoutOf } from './adapters/history.ts';
 import { callsOf, withoutCopies } from './adapters/claude-agent-sdk/claude-calls.ts';
 import { splitEntry, type EntryLayout } from './adapters/claude-agent-sdk/claude-entries.ts';
 import { erase, gather, messageIdOf, nameOf, prepare, upsert } from './adapters/contexts.ts';
@@ -89,7 +89,10 @@ export class FastpacaSessionStore {
   /** The whole transcript, whatever the budget: the agent compacts by itself. */
   async load(key: SessionKey): Promise<SessionEntry[] | null> {
     const context = await this.#context(key);
-    const entries = await gather(await ifExists(() => collect(context.messages()), []), toEntry);
+    const entries = await gather(
+      await ifExists(() => Array.fromAsync(context.messages()), []),
+      toEntry,
+    );
     return entries.length === 0 ? null : entries;
   }
 
@@ -123,7 +126,7 @@ export class FastpacaSessionStore {
   }
 
   async #list(prefix: string): Promise<ContextEntry[]> {
-    const all = await collect(this.#client.contexts({ prefix, status: 'active' }));
+    const all = await Array.fromAsync(this.#client.contexts({ prefix, status: 'active' }));
     return all.filter(({ message_count, metadata }) => message_count > 0 && 'claude' in metadata);
   }
 

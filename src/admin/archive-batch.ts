@@ -103,9 +103,7 @@ export class ArchiveBatch {
   }
 
   #sliceOf(rows: Rows, context: string): OpenSlice {
-    const slice = this.#slices.get(context) ?? emptySlice(rows, context);
-    this.#slices.set(context, slice);
-    return slice;
+    return this.#slices.getOrInsertComputed(context, () => emptySlice(rows, context));
   }
 }
 

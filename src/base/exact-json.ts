@@ -16,10 +16,8 @@ export class ExactNumber {
     this.literal = literal;
   }
 
-  /** The command line also runs on Node.js 20, without `JSON.rawJSON`. A string keeps the digits there. */
   toJSON(): unknown {
-    const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
-    return rawJSON === undefined ? this.literal : rawJSON(this.literal);
+    return JSON.rawJSON(this.literal);
   }
 
   toString(): string {
@@ -35,16 +33,18 @@ export function parseExact<T = unknown>(text: string): T {
     if (!fitsDouble(literal)) inexact.add(literal);
   }
   if (inexact.size === 0) return JSON.parse(text);
-  return JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
+  return JSON.parse(text, (_name, value: unknown, { source = '' }) =>
     inexact.has(source) ? new ExactNumber(source) : value,
   );
 }
 
 /** As parseExact, but a number also keeps its spelling, such as 1.0. */
 export function parseSpelt<T = unknown>(text: string): T {
-  return JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
-    typeof value === 'number' && String(value) !== source ? new ExactNumber(source) : value,
-  );
+  return JSON.parse(text, reviveSpelt);
+}
+
+export function reviveSpelt(_name: string, value: unknown, { source = '' }): unknown {
+  return typeof value === 'number' && String(value) !== source ? new ExactNumber(source) : value;
 }
 
 /** For text to search or show: a number that would lose its spelling becomes a string. */

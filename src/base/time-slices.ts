@@ -73,9 +73,7 @@ export class TimeSlices {
 
   #waitersOf(client: string): Waiter[] {
     if (client === JOBS) return this.#jobs;
-    const waiters = this.#clients.get(client) ?? [];
-    this.#clients.set(client, waiters);
-    return waiters;
+    return this.#clients.getOrInsert(client, []);
   }
 
   async #serve(): Promise<void> {

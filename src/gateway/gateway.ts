@@ -165,7 +165,7 @@ export class Gateway {
       ? await this.#options.appUpstreams?.at(endpoint)
       : this.#upstreamFor(api);
     if (upstream === undefined) throw new Error('the gateway lacks the upstreams of applications');
-    const parts: GatewayParts = this.#parts.get(upstream) ?? {
+    return this.#parts.getOrInsertComputed(upstream, () => ({
       ...this.#options,
       upstream,
       later: (work) => void this.#track(work),
@@ -174,9 +174,7 @@ export class Gateway {
       sender: new Sender(upstream),
       pacer: new Pacer(),
       omissions: new OmissionMemory(),
-    };
-    this.#parts.set(upstream, parts);
-    return parts;
+    }));
   }
 
   #upstreamFor(api: Call['api']): Upstream {

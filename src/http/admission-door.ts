@@ -70,8 +70,7 @@ class Lane {
 
   add(waiter: Waiter): void {
     const { client, mayBeRefused } = waiter.call;
-    const ofClient = this.#clients.get(client) ?? new Set();
-    this.#clients.set(client, ofClient.add(waiter));
+    this.#clients.getOrInsertComputed(client, () => new Set()).add(waiter);
     if (mayBeRefused) this.#refusable.add(waiter);
   }
 
@@ -140,8 +139,7 @@ export class Door {
 
   enter(call: Arrival): void {
     this.#openTurn();
-    const lane = this.#lanes.get(call.lane) ?? new Lane();
-    this.#lanes.set(call.lane, lane);
+    const lane = this.#lanes.getOrInsertComputed(call.lane, () => new Lane());
     if (this.#weightLeft > 0 && lane.isEmpty && !call.isHeld()) this.#start(call, 0);
     else lane.add({ call, since: this.#loop.now() });
   }

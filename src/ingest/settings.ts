@@ -225,9 +225,9 @@ function assertMetadataFits(bytes: number): void {
 export function assertNumbersSurvive(json: string, rootPath: string): void {
   const lost = { literal: '', path: '', parent: undefined as unknown };
   // Called for children before their parents, so the path is completed on the way up. The root has the key ''.
-  JSON.parse(json, function (this: unknown, key: string, value: unknown, context?: { source?: string }) {
+  JSON.parse(json, function (this: unknown, key: string, value: unknown, { source = '' }) {
     const step = Array.isArray(this) ? `[${key}]` : `.${key}`;
-    if (lost.literal === '' && typeof value === 'number' && !survives(value, context?.source ?? '')) Object.assign(lost, { literal: context?.source, path: step, parent: this });
+    if (lost.literal === '' && typeof value === 'number' && !survives(value, source)) Object.assign(lost, { literal: source, path: step, parent: this });
     else if (lost.literal !== '' && lost.parent === value) Object.assign(lost, { path: step + lost.path, parent: this });
     return value;
   });

@@ -211,9 +211,9 @@ function valuesOf(json: string): object[] | null {
   return json.includes('"') ? values : null;
 }
 
-/** `parseForText` for calls of the client. Node.js 20 does not pass the source. */
-export function keepSpelling(_key: string, value: unknown, context?: { source?: string }): unknown {
-  return typeof value === 'number' && context?.source ? parseForText(context.source) : value;
+/** `parseForText` for calls of the client. */
+export function keepSpelling(_key: string, value: unknown, { source = '' }): unknown {
+  return typeof value === 'number' ? parseForText(source) : value;
 }
 
 function withoutNotes(text: string): string {

@@ -29,9 +29,7 @@ export class AppUpstreams {
 
   at({ url, key }: Endpoint): Promise<Upstream> {
     const id = JSON.stringify([url, key]);
-    const client = this.#clients.get(id) ?? this.#open({ url, key });
-    this.#clients.set(id, client);
-    return client;
+    return this.#clients.getOrInsertComputed(id, () => this.#open({ url, key }));
   }
 
   /** Null: the node's own upstreams serve the context. Throws if this node's file lacks its server. */

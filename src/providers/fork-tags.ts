@@ -11,8 +11,7 @@ export function forkTagger(to: string): (message: CopiedMessage) => Uint8Array {
   return ({ seq, row, followsGap, windows }) => {
     const versions = new Map([...signaturesOf(row).values()].map((index) => [index, -1]));
     for (const { read, version } of versions.size === 0 ? [] : windows()) {
-      const ofRead = prompts.get(read) ?? new Prompts(read);
-      prompts.set(read, ofRead);
+      const ofRead = prompts.getOrInsertComputed(read, () => new Prompts(read));
       if (inWindow(read.view.window, seq))
         for (const index of ofRead.unchanged(seq, row)) versions.set(index, version);
     }

@@ -29,9 +29,7 @@ export function indexOf(slice: Uint8Array, read: MessageReader): WordIndex {
     const pieces = piecesOf(lineAt(bufferOf(slice), start), read);
     const all = pieces.map(indexedWords);
     for (const word of all.flatMap(({ words }) => words)) {
-      const numbers = byWord.get(word) ?? [];
-      byWord.set(word, numbers);
-      numbers.push(number);
+      byWord.getOrInsert(word, []).push(number);
     }
     const [text = ''] = pieces.length === 1 ? pieces : [];
     return [text.length, crc32(text), Number(all[0]?.isEnglish === true)];

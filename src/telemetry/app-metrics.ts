@@ -51,9 +51,7 @@ export function createAppMetrics(
   }
 
   function countsOf(label: string) {
-    const counts = byApp.get(label) ?? { calls: 0, failures: 0, nanos: 0 };
-    byApp.set(label, counts);
-    return counts;
+    return byApp.getOrInsert(label, { calls: 0, failures: 0, nanos: 0 });
   }
 
   function labelOf({ name, status }: AppCall): string {

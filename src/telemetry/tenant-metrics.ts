@@ -39,8 +39,6 @@ export function createTenantMetrics(registry: Registry): (tenant: string) => Ten
   }
   return (tenant) => {
     const name = all.has(tenant) || all.size < TENANTS_MAX ? tenant : OTHERS;
-    const counts = all.get(name) ?? new TenantCounts();
-    all.set(name, counts);
-    return counts;
+    return all.getOrInsertComputed(name, () => new TenantCounts());
   };
 }

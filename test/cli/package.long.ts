@@ -1,4 +1,4 @@
-/** The packed command line, installed in an empty folder under Node.js 20, against a node with TLS. */
+/** The packed command line, installed in an empty folder, against a node with TLS. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
@@ -10,12 +10,11 @@ import { Authority } from '../support/certificates.ts';
 import { freePort } from '../support/ports.ts';
 import { NodeProcess, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
-import { tool } from '../support/tools.ts';
 import { SHAPES } from './shapes.ts';
 
 const run = promisify(execFile);
 
-test('the package works in Node.js 20, and over TLS', async (t) => {
+test('the package works, also over TLS', async (t) => {
   const folder = newDirectory();
   const authority = await Authority.create(folder, 'authority');
   const { cert, key } = await authority.issue('node');
@@ -27,10 +26,9 @@ test('the package works in Node.js 20, and over TLS', async (t) => {
   const { stdout: packed } = await run('npm', ['pack', '--silent', '--pack-destination', folder, '--workspace', 'cli'], { cwd: ROOT });
   await writeFile(join(folder, 'package.json'), '{}');
   await run('npm', ['install', '--no-audit', '--no-fund', '--prefer-offline', join(folder, packed.trim().split('\n').at(-1) ?? '')], { cwd: folder });
-  const node20 = tool('node', 'node-20');
   const env = { FASTPACA_URL: `https://127.0.0.1:${port}`, FASTPACA_TLS_CA: authority.cert };
   const fastpaca = async (...args: string[]): Promise<string> => {
-    const { stdout, stderr } = await run(node20, ['node_modules/.bin/fastpaca', ...args], { cwd: folder, env });
+    const { stdout, stderr } = await run(process.execPath, ['node_modules/.bin/fastpaca', ...args], { cwd: folder, env });
     assert.equal(stderr, '', args.join(' '));
     return stdout;
   };

@@ -1,7 +1,6 @@
 /** The times and limits that the manual names, on clocks that the tests move. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canServe } from '../../cli/src/server-node.ts';
 import { HOST_DEFAULTS } from '../../raft/options.ts';
 import { stopServing } from '../../src/cluster/graceful-stop.ts';
 import { DISK_SAMPLE_MS } from '../../src/cluster/restart-and-disk-advice.ts';
@@ -12,12 +11,6 @@ test('failover, stop, disk samples and worker threads have their documented limi
   const { linkDownSpreadTicks, electionTicks, silenceTicks } = HOST_DEFAULTS;
   assert.deepEqual([linkDownSpreadTicks, electionTicks, silenceTicks], [6, 12, 32]);
   assert.deepEqual([STOP_MS, DISK_SAMPLE_MS, SYNC_BYTES_MAX], [10_000, 3_600_000, 10_240]);
-});
-
-test('the server runs on Node 22.19, 24 or newer, and not on Bun', () => {
-  const serves = (node: string, more = {}) => canServe({ ...process.versions, node, ...more });
-  const all = ['20.19.0', '22.18.9', '22.19.0', '23.19.0', '24.0.0'].filter((node) => serves(node));
-  assert.deepEqual([all, serves('24.0.0', { bun: '1' })], [['22.19.0', '24.0.0'], false]);
 });
 
 test('a stop hands over, then finishes requests, and waits for neither beyond its time', async (t) => {

@@ -2,7 +2,7 @@
  * Conversations on a real cluster with an archive while its nodes are killed, under all operations that change them: a list of
  * messages, every node, Postgres, and clients that apply the frames of a stream hold the same messages.
  *
- *   FASTPACA_EDITS_SECONDS=600 npx node --test test/contexts/edits.long.ts
+ *   FASTPACA_EDITS_SECONDS=600 node --test test/contexts/edits.long.ts
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -38,7 +38,8 @@ test('it serves without Node, HOME and /tmp, on a read-only root', async (t) => 
   const [data, port] = [newFolder('fastpaca binary '), await freePort()];
   const libraries = execFileSync('ldd', [binary], { encoding: 'utf8' }).match(/\/\S+/g) ?? [];
   const args = [
-    ...libraries.map((path) => ['--ro-bind', path, path]),
+    // Without its cache, the loader finds no library outside the standard folders.
+    ...['/etc/ld.so.cache', ...libraries].map((path) => ['--ro-bind', path, path]),
     ['--ro-bind', binary, '/fastpaca', '--bind', data, '/data', '--ro-bind', '/proc', '/proc'],
     ['--remount-ro', '/', '--unshare-user', '--uid', '61234', '--clearenv', '--die-with-parent'],
     ['/fastpaca', 'start', '--host=127.0.0.1', `--port=${port}`, '--data-dir=/data'],

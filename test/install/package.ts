@@ -10,17 +10,15 @@ import client from '../../sdk/package.json' with { type: 'json' };
 import { compile } from '../sdk/package.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
-import { commandOf } from '../support/programs.ts';
-import { tool } from '../support/tools.ts';
+import { commandOf, pretendVersions } from '../support/programs.ts';
 
 const [program] = commandOf('cli/fastpaca.js');
 const app = join(program, '../../..');
-const node20 = tool('node', 'node-20');
 
 /** Starts the server with these arguments of Node, stops it by SIGTERM, and returns its output. */
-async function startAndStop(t: TestContext, node: string, args: string[] = []): Promise<string> {
+async function startAndStop(t: TestContext, args: string[]): Promise<string> {
   const options = ['--host=127.0.0.1', `--port=${await freePort()}`, '--data-dir=stopped'];
-  const child = spawn(node, [...args, program, 'start', ...options], { cwd: app });
+  const child = spawn(process.execPath, [...args, program, 'start', ...options], { cwd: app });
   t.after(() => child.kill());
   let log = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (log += chunk));
@@ -47,7 +45,7 @@ test('npm sbom sees its libraries, and the server loads those copies', async (t)
   const sbom = execFileSync('npm', ['sbom', '--sbom-format=spdx'], { cwd: app, encoding: 'utf8' });
   const hook = `data:text/javascript,import { registerHooks } from 'node:module';
     registerHooks({ load: (url, context, next) => (console.log(url), next(url, context)) });`;
-  const loaded = await startAndStop(t, process.execPath, ['--import', hook]);
+  const loaded = await startAndStop(t, ['--import', hook]);
   for (const name of ['fastify', 'ws', 'undici', 'pino', 'commander']) {
     assert.ok(sbom.includes(`"pkg:npm/${name}@`), name);
     assert.ok(loaded.includes(`user/node_modules/${name}/`), name);
@@ -58,22 +56,9 @@ test("the application's scripts keep their own Node", () => {
   assert.ok(!existsSync(join(app, 'node_modules/.bin/node')));
 });
 
-test('on Node 20 without npm the command line works, and the server names what it needs', () => {
-  const run = (...args: string[]) =>
-    spawnSync(node20, [program, ...args], { cwd: app, env: { PATH: app }, encoding: 'utf8' });
-  assert.match(run('cluster', 'secret').stdout, /^[0-9a-f]{64}\n$/);
-  const { status, stderr } = run('start', '--check');
-  assert.match(
-    stderr,
-    /the server needs Node 22\.21, 24\.9 or newer, and npm could not fetch node-/,
-  );
-  assert.equal(status, 2);
-});
-
-test('on Node 20 a signal reaches the server, and its exit code comes back', async (t) => {
-  assert.match(await startAndStop(t, node20), /"type":"stopped"/);
-  const refused = (node: string) =>
-    spawnSync(node, [program, 'start', '--port=no'], { cwd: app }).status;
-  assert.notEqual(refused(node20), 0);
-  assert.equal(refused(node20), refused(process.execPath));
+test('an older Node gets one sentence', () => {
+  const args = ['--import', pretendVersions({ node: '24.16.0' }), program, 'start'];
+  const { status, stderr } = spawnSync(process.execPath, args, { cwd: app, encoding: 'utf8' });
+  assert.equal(stderr, 'fastpaca: needs Node.js 26.10 or later, and this is 24.16.0.\n');
+  assert.equal(status, 1);
 });

@@ -1,4 +1,4 @@
-/** The AI SDK adapter beside AI SDK 6, which npm picks on Node 20. */
+/** The AI SDK adapter beside AI SDK 6. */
 import assert from 'node:assert/strict';
 import { registerHooks } from 'node:module';
 import { test } from 'node:test';

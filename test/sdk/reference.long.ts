@@ -18,5 +18,5 @@ test('sdk/reference.md is in step with the types and comments of the client', as
   const made = join(out, 'reference.md');
   if (process.env['UPDATE_REFERENCE'] === '1') await copyFile(made, FILE);
   const [stored, current] = await Promise.all([FILE, made].map((file) => readFile(file, 'utf8')));
-  assert.ok(stored === current, 'run UPDATE_REFERENCE=1 npx node --test test/sdk/reference.long.ts');
+  assert.ok(stored === current, 'run UPDATE_REFERENCE=1 node --test test/sdk/reference.long.ts');
 });

@@ -12,9 +12,6 @@ import { app, cluster, placeOf, url } from './setup.ts';
 
 /** Folders of test/tools/install.sh, and how each runs a file. */
 const RUNTIMES = {
-  'node-20': ['node'],
-  'node-22': ['node'],
-  'node-24': ['node'],
   bun: ['bun', '--no-install'],
   deno: ['deno', 'run', '--allow-all', '--node-modules-dir=manual'],
 } as const;

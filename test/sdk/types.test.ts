@@ -126,5 +126,5 @@ test('sdk/src/client/api.ts is in step with the OpenAPI document', async (t) => 
   const source = JSON.stringify({ openapi: document.openapi, info: document.info, components: { schemas: { ...referring, ...shared } } });
   const text = `${HEADER}${tidied(astToString(await generate(source, { defaultNonNullable: false, silent: true })))}}\n`;
   if (process.env['UPDATE_TYPES'] === '1') await writeFile(FILE, text);
-  assert.equal(await readFile(FILE, 'utf8'), text, 'run UPDATE_TYPES=1 npx node --test test/sdk/types.test.ts');
+  assert.equal(await readFile(FILE, 'utf8'), text, 'run UPDATE_TYPES=1 node --test test/sdk/types.test.ts');
 });

@@ -47,3 +47,9 @@ export async function execute(file: string, args: readonly string[], { cwd, env,
   const [code]: unknown[] = await once(child, 'close');
   return { code: Number(code), out, err };
 }
+
+/** For `node --import`: makes the process report these versions. */
+export function pretendVersions(versions: Readonly<Record<string, string>>): string {
+  const value = JSON.stringify({ ...process.versions, ...versions });
+  return `data:text/javascript,Object.defineProperty(process, 'versions', { value: ${value} })`;
+}

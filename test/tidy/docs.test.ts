@@ -140,12 +140,11 @@ function commands(path: string): string[] {
   return [...page(path).matchAll(/^```.*\n([\s\S]*?)^```|`([^`\n]+)`/gm)].map(([, block, inline]) => block ?? inline ?? '');
 }
 
-test('commands of every page run after npm ci, whatever Node the system has', () => {
+test('commands of every page run after npm ci', () => {
   const { scripts }: { scripts: Record<string, string> } = JSON.parse(page('package.json'));
   const wrong: string[] = [];
   for (const from of PAGES.flatMap((pattern) => globSync(pattern, { cwd: ROOT, exclude: ['CHANGELOG.md'] }))) {
     for (const text of commands(from)) {
-      for (const [command] of text.matchAll(/(?<!npx )(?<![\w/.-])node (?:\S+ )*?\S+\.[jt]s\b/g)) wrong.push(`${from}: npx ${command}, which is the Node that npm ci installed`);
       for (const [command] of text.matchAll(/git clone \w+:.*/g)) wrong.push(`${from}: ${command}: the address of this repository is not known here`);
       for (const [command, script = ''] of text.matchAll(/\bnpm run (?:-s )?([\w:-]+)/g)) if (!(script in scripts)) wrong.push(`${from}: ${command}: no such script`);
       for (const [file] of text.matchAll(/(?<![\w/.-])(?:src|scripts|deploy|samples|helm|bench|test)\/[\w/.-]+\.\w+/g)) if (!existsSync(new URL(file, ROOT))) wrong.push(`${from}: ${file}: no such file`);

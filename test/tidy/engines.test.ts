@@ -41,14 +41,15 @@ test('each manifest names a Node that all its dependencies accept', () => {
   assert.deepEqual(refusals, []);
 });
 
-test('the launcher and the manual name the Node of the manifests', () => {
+test('the manual names the Node of the manifests', () => {
   const places = {
-    'cli/fastpaca.js': 'cli',
+    'README.md': '',
+    'sdk/README.md': 'sdk',
     'docs/reference/cli.md': 'cli',
     'docs/install.md': '',
   };
   for (const [path, folder] of Object.entries(places)) {
     const text = readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
-    assert.ok(text.includes(` ${rangeOf(folder).replace('>=', '')} or newer`), path);
+    assert.ok(text.includes(` ${rangeOf(folder).replace('>=', '')} or later`), path);
   }
 });

@@ -85,8 +85,7 @@ export class Verifier {
     if (old > 0) this.notes.add(null, `${file} has ${counted(old, 'line')} without a chain`);
     else if (runs.size === 0) this.notes.add(null, `${file} has no audit lines`);
     for (const [node, run] of runs) {
-      if (!this.#runs.has(node)) this.#runs.set(node, []);
-      this.#runs.get(node)?.push(run);
+      this.#runs.getOrInsert(node, []).push(run);
     }
   }
 

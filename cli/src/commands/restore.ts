@@ -61,7 +61,6 @@ function selectionOf({ context, user, metadata, prefix, as, dataDir, trial }: Op
 
 async function restoreContexts(command: Command, { path, ...wanted }: { readonly path: string; readonly selection: Selection; readonly newId: string | undefined }): Promise<void> {
   const reader = await loadEntry<{ BackupFolder: { open(path: string): Promise<Folder> } }>('backup');
-  if (reader === null) return;
   // It loads the state machine, which would slow down the start of every command.
   const { ContextsRestore } = await import('../restore/restore-contexts.ts');
   const folder = await reader.BackupFolder.open(path);

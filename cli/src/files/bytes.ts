@@ -1,6 +1,6 @@
 /** Repeatable reads of a file, a pipe or standard input, and decompression. */
 import { createReadStream } from 'node:fs';
-import { open, stat, type FileHandle } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline, Readable } from 'node:stream';
 import zlib from 'node:zlib';
@@ -53,9 +53,8 @@ function unreadable(label: string, error: unknown): CliError {
 /** Holds no descriptor between reads: an import may name thousands of files. */
 function regularFile(file: string, size: number): Bytes {
   async function* chunks(start = 0, end = size): AsyncGenerator<Buffer, void> {
-    let handle: FileHandle | undefined;
     try {
-      handle = await open(file);
+      await using handle = await open(file);
       for (let at = start; at < Math.min(end, size);) {
         const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, end - at, size - at));
         const { bytesRead } = await handle.read(buffer, 0, buffer.length, at);
@@ -65,8 +64,6 @@ function regularFile(file: string, size: number): Bytes {
       }
     } catch (error) {
       throw unreadable(file, error);
-    } finally {
-      await handle?.close();
     }
   }
   return { path: file, label: file, size, chunks, [Symbol.dispose]: () => {} };
@@ -102,12 +99,6 @@ export async function headOf(chunks: Chunks, length = 4096): Promise<Buffer> {
 export async function decompressed(chunks: Chunks, label: string): Promise<Chunks> {
   const method = packingOf(await headOf(chunks));
   if (method !== 'gzip' && method !== 'zstd') return chunks;
-  if (method === 'zstd' && !hasReliableZstd()) {
-    throw refusal(
-      `${label} is compressed with zstd, which Node.js ${process.versions.node} cannot read. ` +
-        "Unpack it first: 'zstd -d FILE'.",
-    );
-  }
   const create = method === 'gzip' ? zlib.createGunzip : zlib.createZstdDecompress;
   return async function* () {
     try {
@@ -122,18 +113,6 @@ export async function decompressed(chunks: Chunks, label: string): Promise<Chunk
       throw damaged(label, method, error);
     }
   };
-}
-
-/** Node.js 20 lacks zstd. Node.js 22 drops all frames but the first, and accepts truncated ones. */
-function hasReliableZstd(): boolean {
-  if (typeof zlib.zstdCompressSync !== 'function') return false;
-  const frame = zlib.zstdCompressSync('probe');
-  try {
-    zlib.zstdDecompressSync(Buffer.concat([frame, frame.subarray(0, -1)]));
-    return false;
-  } catch {
-    return true;
-  }
 }
 
 export function damaged(label: string, method: string, error: unknown): CliError {

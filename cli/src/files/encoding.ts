@@ -22,8 +22,7 @@ interface Codec {
   readonly convert: (bytes: Buffer) => { readonly utf8: Buffer; readonly valid: boolean };
 }
 
-/** Bytes 0x80 to 0x9F. TextDecoder reads them as Latin-1 in some versions of Node.js. */
-const WINDOWS_1252 = '€\x81‚ƒ„…†‡ˆ‰Š‹Œ\x8dŽ\x8f\x90‘’“”•–—˜™š›œ\x9džŸ';
+const WINDOWS_1252 = new TextDecoder('windows-1252');
 const PUNCTUATION = String.raw`[\x85\x91-\x94\x96\x97\x99\xa0\xab\xae\xbb]`;
 /** Nearly all bytes are valid Windows-1252, so other encodings show by unlikely sequences. */
 const NOT_WINDOWS_1252 = new RegExp(
@@ -136,9 +135,7 @@ function fromUtf8(bytes: Buffer): ReturnType<Codec['convert']> {
 }
 
 function fromWindows1252(bytes: Buffer): ReturnType<Codec['convert']> {
-  const latin1 = bytes.toString('latin1');
-  const text = latin1.replace(/[\x80-\x9f]/g, (c) => WINDOWS_1252.charAt(c.charCodeAt(0) - 0x80));
-  return encodeUpTo(text, latin1.search(NOT_WINDOWS_1252));
+  return encodeUpTo(WINDOWS_1252.decode(bytes), bytes.toString('latin1').search(NOT_WINDOWS_1252));
 }
 
 function utf16Codec(bigEndian: boolean): Codec {

@@ -3,10 +3,9 @@ import { ExactNumber, significantDigits } from '../../../src/base/exact-json.ts'
 
 export { ExactNumber };
 
-/** A reviver for `JSON.parse`. Node.js 20 does not pass the source. */
-export function keepDigits(_key: string, value: unknown, read?: { source?: string }): unknown {
-  if (typeof value !== 'number' || read?.source === undefined) return value;
-  return fitsDouble(read.source) ? value : new ExactNumber(read.source);
+/** A reviver for `JSON.parse`. */
+export function keepDigits(_key: string, value: unknown, { source = '' }): unknown {
+  return typeof value !== 'number' || fitsDouble(source) ? value : new ExactNumber(source);
 }
 
 /** Stricter than the gateway's rule: an import also keeps the spare digits of 0.10000000000000001. */

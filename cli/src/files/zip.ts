@@ -2,7 +2,6 @@
 import { Readable } from 'node:stream';
 import zlib from 'node:zlib';
 import yauzl, { type Entry, type ZipFile } from 'yauzl';
-import { collect } from '../../../sdk/src/adapters/history.ts';
 import { damaged, type Bytes, type StoredFile } from './bytes.ts';
 import { printable, refusal } from './records.ts';
 import { EXPORT_AGAIN, SAVE_AS_CSV } from './signatures.ts';
@@ -75,19 +74,18 @@ async function readDirectory({ label, size, chunks }: Bytes) {
     const count = `${zip.entryCount} files; the limit is ${ENTRIES_MAX}`;
     throw refusal(`${label} has ${count}. Unpack it first.`);
   }
-  return { zip, entries: await collect(zip.eachEntry()) };
+  return { zip, entries: await Array.fromAsync(zip.eachEntry()) };
 }
 
 async function* readMember(zip: ZipFile, entry: Entry, label: string): AsyncGenerator<Buffer> {
-  // yauzl does not verify checksums, and zlib of Node.js 21 to 22.1 cannot compute them.
-  const verifies = typeof zlib.crc32 === 'function';
+  // yauzl does not verify checksums.
   let checksum = 0;
   try {
     for await (const chunk of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
-      if (verifies) checksum = zlib.crc32(chunk, checksum);
+      checksum = zlib.crc32(chunk, checksum);
       yield chunk;
     }
-    if (verifies && checksum !== entry.crc32) throw new Error('wrong checksum');
+    if (checksum !== entry.crc32) throw new Error('wrong checksum');
   } catch (error) {
     throw damaged(label, 'zip', error);
   }

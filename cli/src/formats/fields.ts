@@ -117,7 +117,7 @@ function hasTooManyValues(json: string): boolean {
   }
 }
 
-/** JSON.parse that keeps the digits of long numbers, from Node.js 21 on. */
+/** JSON.parse that keeps the digits of long numbers. */
 export function parseExactly(text: string): unknown {
   if (!/[:,[]\s*-?(?:[\d.]{16}|[\d.]{1,15}e[+-]?\d{3})/i.test(text)) return JSON.parse(text);
   return JSON.parse(text, keepDigits);

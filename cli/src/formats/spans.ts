@@ -128,9 +128,7 @@ function nested(pairs: readonly (readonly [path: readonly string[], value: unkno
   const groups = new Map<string, [string[], unknown][]>();
   for (const [[name, ...rest], value] of pairs) {
     if (name === undefined) return value;
-    const group = groups.get(name) ?? [];
-    group.push([rest, value]);
-    groups.set(name, group);
+    groups.getOrInsert(name, []).push([rest, value]);
   }
   const object = Object.fromEntries([...groups].map(([name, group]) => [name, nested(group)]));
   // An object lists the keys that are numbers in their order.

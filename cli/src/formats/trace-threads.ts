@@ -44,8 +44,7 @@ export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
   const changed = new Map<unknown, Json | null>();
   for (const call of sorted) {
     const parent = parentOf(call) ?? objectIn(trace['trace'] ?? trace);
-    const run = runs.get(parent) ?? { steps: [], open: [] };
-    runs.set(parent, run);
+    const run = runs.getOrInsert(parent, { steps: [], open: [] });
     if (call['type'] === 'TOOL') addResult(run, call);
     if (call['type'] !== 'GENERATION') continue;
     // Two libraries have logged this call, and the outer one no messages.

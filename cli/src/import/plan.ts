@@ -156,9 +156,7 @@ export class Plan {
   /** Whether an earlier file has this conversation. */
   isInOtherFile(piece: Piece, file: string): boolean {
     const digest = createHash('sha256').update(JSON.stringify(piece)).digest('base64');
-    const first = this.#digests.get(digest) ?? file;
-    this.#digests.set(digest, first);
-    return first !== file;
+    return this.#digests.getOrInsert(digest, file) !== file;
   }
 
   /** Throws Refusal. */
@@ -337,9 +335,8 @@ export class Plan {
     if (this.#directions.size === 0) {
       for (const offset of this.#links.values()) {
         for (const { source, slots, arrangement } of this.#copiesAt(offset)) {
-          const direction = this.#directions.get(source) ?? new FileDirection();
+          const direction = this.#directions.getOrInsertComputed(source, () => new FileDirection());
           direction.add(directedSlots(slots, arrangement));
-          this.#directions.set(source, direction);
         }
       }
     }

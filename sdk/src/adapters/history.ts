@@ -26,7 +26,7 @@ export type HistoryMessage = Message & { readonly items?: readonly Item[] };
 /** All messages, or the newest `limit`; none if the conversation does not exist yet. */
 export async function readHistory(context: Context, isOwn: (message: Message) => boolean, limit?: number): Promise<readonly HistoryMessage[]> {
   return ifExists(async () => {
-    const messages = await (limit === undefined ? collect(context.messages()) : context.getTail({ limit }));
+    const messages = await (limit === undefined ? Array.fromAsync(context.messages()) : context.getTail({ limit }));
     return withItems(context, messages, isOwn);
   }, []);
 }
@@ -92,11 +92,4 @@ export function sortedJson(whole: unknown): string {
     if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
     return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
   });
-}
-
-/** Node.js 20 has no Array.fromAsync. */
-export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
-  const all: T[] = [];
-  for await (const item of items) all.push(item);
-  return all;
 }

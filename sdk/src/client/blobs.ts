@@ -17,8 +17,6 @@ const HOLDERS = new Set([
   'toolResult',
 ]);
 const BLOBS = new Set(['bytes', 'redactedContent']);
-/** Below the limit of a call's arguments. */
-const CHUNK_BYTES = 8192;
 
 /** A request body with base64 in place of bytes. */
 export function withBase64(body: unknown): unknown {
@@ -26,18 +24,11 @@ export function withBase64(body: unknown): unknown {
 }
 
 export function toBase64({ buffer, byteOffset, byteLength }: ArrayBufferView): string {
-  const bytes = new Uint8Array(buffer, byteOffset, byteLength);
-  let binary = '';
-  for (let at = 0; at < bytes.length; at += CHUNK_BYTES)
-    binary += String.fromCharCode(...bytes.subarray(at, at + CHUNK_BYTES));
-  return btoa(binary);
+  return new Uint8Array(buffer, byteOffset, byteLength).toBase64();
 }
 
 export function fromBase64(text: string): Uint8Array {
-  const binary = atob(text.replaceAll('-', '+').replaceAll('_', '/'));
-  const bytes = new Uint8Array(binary.length);
-  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
-  return bytes;
+  return Uint8Array.fromBase64(text.replaceAll('-', '+').replaceAll('_', '/'));
 }
 
 /** A window as the provider's SDK takes it. `options` are those of the read. */

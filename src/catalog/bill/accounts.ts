@@ -158,10 +158,12 @@ export class Accounts {
       const names =
         'after' in query ? tenantsIn(source, query.after) : appsIn(source, query.appsOf);
       for (const name of await names) {
-        const located = found.get(name) ?? { account: emptyAccount(name), groups: [] };
+        const located = found.getOrInsertComputed(name, () => ({
+          account: emptyAccount(name),
+          groups: [],
+        }));
         located.account.contexts += GroupTerms.read(rows, group, [termOf(query, name)])?.count ?? 0;
         located.groups.push(group);
-        found.set(name, located);
       }
     });
     const sorted = [...found.values()].toSorted((a, b) =>

@@ -52,11 +52,7 @@ export class RecentChanges {
   }
 
   #of(group: number, from: number): GroupChanges {
-    let changes = this.#groups.get(group);
-    if (changes === undefined) {
-      changes = { from, log: [] };
-      this.#groups.set(group, changes);
-    }
+    const changes = this.#groups.getOrInsert(group, { from, log: [] });
     return changes;
   }
 }

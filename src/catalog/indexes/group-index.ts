@@ -98,9 +98,8 @@ export class GroupIndex {
   }
 
   noteCall(context: string, call: ModelCall): void {
-    const added = this.#added.get(context) ?? [];
+    const added = this.#added.getOrInsert(context, []);
     if (added.length < ADDED_CALLS_MAX && !lacksModel(call)) added.push(call);
-    this.#added.set(context, added);
   }
 
   known(context: string): Known {
@@ -126,9 +125,7 @@ export class GroupIndex {
       const [first] = await this.rows.scan({ prefix: QUEUES[queue], limit: 1 });
       return first === undefined ? Infinity : positionOf(first.key).time;
     };
-    const time = this.#earliest.get(queue) ?? read();
-    this.#earliest.set(queue, time);
-    return time;
+    return this.#earliest.getOrInsertComputed(queue, read);
   }
 
   async #index(

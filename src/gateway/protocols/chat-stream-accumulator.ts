@@ -78,9 +78,7 @@ export class ChatAccumulator implements Accumulator {
   }
 
   #choiceAt(index: number): OpenChoice {
-    const choice = this.#choices.get(index) ?? newChoice();
-    this.#choices.set(index, choice);
-    return choice;
+    return this.#choices.getOrInsertComputed(index, () => newChoice());
   }
 }
 

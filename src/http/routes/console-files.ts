@@ -54,7 +54,7 @@ function read(file: string): string {
   return file.endsWith('.ts') ? withoutTypes(text) : text;
 }
 
-/** Node warns that the function is new; its version is pinned, and operators should not see this. */
+/** Node warns that the function is new; operators should not see this. */
 function withoutTypes(code: string): string {
   const { emitWarning } = process;
   process.emitWarning = () => undefined;

@@ -90,9 +90,7 @@ class References {
   #add(value: unknown, name: string, path: readonly string[]): void {
     if (!isContent(name, value)) return;
     const key = `${name} ${JSON.stringify(value)}`;
-    const places = this.#places.get(key) ?? [];
-    places.push(path.join('.'));
-    this.#places.set(key, places);
+    this.#places.getOrInsert(key, []).push(path.join('.'));
     if (!isObject(value) || path.length > PART_DEPTH) return;
     for (const [inner, member] of Object.entries(value)) {
       if (PLAIN_NAME.test(inner)) this.#add(member, inner, [...path, inner]);

@@ -1,7 +1,6 @@
 /** `fastpaca import` reads an odd layout right, or says what is odd. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import zlib from 'node:zlib';
 import { Spool } from '../../../cli/src/files/spool.ts';
 import { createFormats, objectIn, readRecord, Refusal } from '../../../cli/src/formats/index.ts';
 import { parseMap } from '../../../cli/src/formats/map-option.ts';
@@ -165,13 +164,4 @@ test('an object with a member toString, in any field of any format, is read or r
       }
     }
   }
-});
-
-test('a zip file is read by a Node.js without zlib.crc32', async (t) => {
-  const path = save(zip({ 'conversations.json': JSON.stringify(MESSAGES) }), 'export.zip');
-  t.mock.property(zlib, 'crc32', undefined as never);
-  const plan = new Plan({}, new Spool(16_384));
-  t.after(() => plan.close());
-  await readFile(path, plan, {});
-  assert.equal([...plan.conversations()].length, 1);
 });

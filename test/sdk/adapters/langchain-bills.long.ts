@@ -19,7 +19,6 @@ import { ChatGoogleGenerativeAI } from '@langchain/google-genai';
 import { END, MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
 import { ChatOpenAI } from '@langchain/openai';
 import { ChatOpenRouter } from '@langchain/openrouter';
-import { collect } from '../../../sdk/src/adapters/history.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
 import { FastpacaSaver } from '../../../sdk/src/langgraph.ts';
@@ -96,7 +95,7 @@ const resultsOf = ({ tool_calls = [] }: AIMessage): ToolMessage[] =>
   tool_calls.map(({ id = '', name }) => new ToolMessage('Found', id, name));
 
 async function joined(stream: Promise<AsyncIterable<AIMessageChunk>>): Promise<AIMessageChunk> {
-  return (await collect(await stream)).reduce((all, chunk) => all.concat(chunk));
+  return (await Array.fromAsync(await stream)).reduce((all, chunk) => all.concat(chunk));
 }
 
 /** A tool loop. `check` may reject an answer, and the node is then run again. */
@@ -168,7 +167,10 @@ for (const [name, modelAt] of Object.entries(MODELS)) {
           const options = { ...config, callbacks: [checkpointer.usageHandler(config)] };
           const input = { messages: 'Flaky' };
           if (way === 'invoke') await graph.invoke(input, options);
-          else await collect(await graph.stream(input, { ...options, streamMode: 'messages' }));
+          else
+            await Array.fromAsync(
+              await graph.stream(input, { ...options, streamMode: 'messages' }),
+            );
           await assertBilled(thread_id === id ? 3 : 4);
         }
       });

@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import { HumanMessage } from '@langchain/core/messages';
 import { Agent, Runner, Usage, user, type Model } from '@openai/agents';
 import { isStepCount, jsonSchema, tool } from 'ai';
-import { collect } from '../../../sdk/src/adapters/history.ts';
 import { createChatStore } from '../../../sdk/src/ai-sdk.ts';
 import { createClient, type Context } from '../../../sdk/src/index.ts';
 import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
@@ -30,7 +29,7 @@ async function longChat(id: string): Promise<Context> {
 }
 
 async function assertNotStored(chat: Context): Promise<void> {
-  assert.ok(!JSON.stringify(await collect(chat.messages())).includes(OPENING));
+  assert.ok(!JSON.stringify(await Array.fromAsync(chat.messages())).includes(OPENING));
 }
 
 function asked(id: string, text = QUESTION) {

@@ -20,7 +20,6 @@ import {
   type BaseCheckpointSaver,
   type StateSnapshot,
 } from '@langchain/langgraph';
-import { collect } from '../../../sdk/src/adapters/history.ts';
 import type { Client } from '../../../sdk/src/index.ts';
 import { FastpacaSaver } from '../../../sdk/src/langgraph.ts';
 import { assertSameBills, assertSameRequests, Dice } from '../../support/oracle/index.ts';
@@ -128,7 +127,7 @@ class Conversation {
   }
 
   async history(limit: number): Promise<StateSnapshot[]> {
-    return collect(this.#graph().getStateHistory(this.#thread, { limit }));
+    return Array.fromAsync(this.#graph().getStateHistory(this.#thread, { limit }));
   }
 
   /** Returns the requests, by model, and the state after the run. */

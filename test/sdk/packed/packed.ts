@@ -8,7 +8,6 @@ import { inspect, promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
 import { build } from 'rolldown';
 import { ROOT } from '../../support/programs.ts';
-import { tool } from '../../support/tools.ts';
 import { compile, documentedCode } from '../package.ts';
 import { app, KEY, sdk, url } from '../setup.ts';
 
@@ -65,7 +64,7 @@ describe('the packed client', () => {
     const other = join(dir, 'node_modules/undici');
     await mkdir(other, { recursive: true });
     await writeFile(join(other, 'index.js'), 'console.log("loaded")');
-    for (const [manifest, seq] of [['damaged', '1\n'], ['{"version":"8.0.0"}', '2\n']] as const) {
+    for (const [manifest, seq] of [['damaged', '1\n'], ['{"version":"7.0.0"}', '2\n']] as const) {
       await writeFile(join(other, 'package.json'), manifest);
       assert.equal((await run(process.execPath, ['--input-type=module', '-e', code], { cwd: dir })).stdout, seq);
     }
@@ -108,9 +107,7 @@ describe('the packed client', () => {
 
   test('runs the code of sdk/README.md, which has no type error', async () => {
     await compile(app, 'docs', MODEL + documentedCode('sdk/README.md').join('').replaceAll('http://localhost:4000', url));
-    for (const node of [process.execPath, tool('node', 'node-20')]) {
-      const { stdout } = await run(node, ['docs.mjs'], { cwd: app, env: { FASTPACA_API_KEY: KEY } });
-      assert.match(stdout, /^support-17\n[\s\S]*It left our workshop\.[\s\S]*found: \d+/, node);
-    }
+    const { stdout } = await run(process.execPath, ['docs.mjs'], { cwd: app, env: { FASTPACA_API_KEY: KEY } });
+    assert.match(stdout, /^support-17\n[\s\S]*It left our workshop\.[\s\S]*found: \d+/);
   });
 });

@@ -59,9 +59,7 @@ export async function answer(
 ): Promise<Response> {
   if (options.model == null) throw new TypeError('answer needs a model, as streamText does.');
   if (!('toUIMessageStream' in (await import('ai')))) {
-    throw new Error(
-      'answer needs AI SDK 7, and an older "ai" is installed, as npm picks on Node 20. Run: npm install ai@7',
-    );
+    throw new Error('answer needs AI SDK 7, and an older "ai" is installed. Run: npm install ai@7');
   }
   await drafts.recoverAbandoned();
   const turn = await saveRequest(chat, options.messages ?? [options.message], options);

@@ -22,7 +22,7 @@ export async function placementOf(anchor: UIMessage, window: WindowName): Promis
 
 async function digestOf({ id, role, parts }: UIMessage): Promise<string> {
   const bytes = new TextEncoder().encode(jsonOf({ id, role, parts }));
-  return btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest('SHA-256', bytes))));
+  return new Uint8Array(await crypto.subtle.digest('SHA-256', bytes)).toBase64();
 }
 
 /** The anchor as the writer of `placement` found it; undefined if another has changed it. */

@@ -3,7 +3,6 @@ import type { ModelMessage, streamText, ToolResultPart, ToolSet, UIMessage } fro
 import type { Context } from '../../client/context.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { ProviderWindow, WindowOptions } from '../../client/types.ts';
-import { collect } from '../history.ts';
 import { withBreakpoints, type Prompt } from './cache-breakpoints.ts';
 import { callsOf, type WindowName } from './messages.ts';
 import { isResult, modelOutputOf, storedOutput, toolNameOf } from './model-outputs.ts';
@@ -171,7 +170,7 @@ async function convertFromLog(
     });
   };
   let parts = await read(chat.getTail({ limit: messages.length }));
-  if (parts.includes(undefined)) parts = await read(collect(chat.messages()));
+  if (parts.includes(undefined)) parts = await read(Array.fromAsync(chat.messages()));
   for (const [i, result] of open.entries()) {
     // Results in other layouts are what the model saw.
     const part = parts[i];

@@ -4,7 +4,7 @@
  */
 import type { Client } from '../../client/client.ts';
 import { contextPath } from '../../client/context.ts';
-import { collect, ifExists } from '../history.ts';
+import { ifExists } from '../history.ts';
 import { saveRest } from '../oversize.ts';
 import type { Message, MessageInput, Part } from '../../client/types.ts';
 
@@ -81,7 +81,7 @@ export class ThreadLog {
   }
 
   #messages(): Promise<Message[]> {
-    return ifExists(() => collect(this.#client.context(this.#id).messages()), []);
+    return ifExists(() => Array.fromAsync(this.#client.context(this.#id).messages()), []);
   }
 }
 

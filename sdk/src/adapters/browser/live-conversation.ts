@@ -7,7 +7,7 @@ import { contextPath, type Context } from '../../client/context.ts';
 import { FastpacaError, hasCode } from '../../client/errors.ts';
 import { pause } from '../../client/transport.ts';
 import type { ContextInfo, Frame, Message } from '../../client/types.ts';
-import { collect, ifExists } from '../history.ts';
+import { ifExists } from '../history.ts';
 import { framesOf } from './socket.ts';
 import type { TokenCache } from './token-client.ts';
 
@@ -168,7 +168,9 @@ export class LiveConversation {
     for (let factor = 1; fromSeq > 1 && messages.length < this.#wanted; factor *= 2) {
       const to_seq = fromSeq - 1;
       fromSeq = Math.max(1, fromSeq - factor * (this.#wanted - messages.length));
-      const older = await collect(this.context.messages({ from_seq: fromSeq, to_seq, signal }));
+      const older = await Array.fromAsync(
+        this.context.messages({ from_seq: fromSeq, to_seq, signal }),
+      );
       messages = [...older, ...messages];
     }
     this.#fromSeq = fromSeq;

@@ -13,7 +13,7 @@ import type { Context } from '../../client/context.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { ContextEntry, ContextInfo, Settings } from '../../client/types.ts';
 import { erase, gather, nameOf, prepare } from '../contexts.ts';
-import { collect, ifExists } from '../history.ts';
+import { ifExists } from '../history.ts';
 import { OfferedSubAgents } from './mastra-delegation.ts';
 import { readRecord, type Dated } from './mastra-records.ts';
 
@@ -79,7 +79,7 @@ export class MastraContexts {
   async #entries(prefix: string, resourceId?: string, fields?: object): Promise<ContextEntry[]> {
     const owned = resourceId === undefined ? {} : { mastra_resource: await nameOf(resourceId) };
     const metadata = { ...owned, ...fields };
-    const all = await collect(
+    const all = await Array.fromAsync(
       this.client.contexts({ ...(prefix && { prefix }), status: 'active', metadata }),
     );
     return all.filter(({ message_count }) => message_count > 0);
@@ -219,7 +219,7 @@ export class MastraContexts {
     const metadata = { mastra_resource: await nameOf(resourceId) };
     const prefix = this.prefixOf('thread');
     const query = { prefix, metadata, order: 'updated_at', limit: 1 } as const;
-    const [newest] = await collect(this.client.contexts(query));
+    const [newest] = await Array.fromAsync(this.client.contexts(query));
     const thread = newest && (await readRecord<Thread>(this.client.context(newest.id), newest));
     return thread?.id;
   }

@@ -4,7 +4,7 @@
  */
 import type { MastraDBMessage } from '@mastra/core/memory';
 import type { Context } from '../../client/context.ts';
-import { collect, ifExists, LAYOUT, layoutOf } from '../history.ts';
+import { ifExists, LAYOUT, layoutOf } from '../history.ts';
 import type { Message, NewMessage, NewPart } from '../../client/types.ts';
 import { fromVersion4 } from './ai-sdk-4.ts';
 import { messageIdOf } from '../contexts.ts';
@@ -40,7 +40,7 @@ export function readMessage(context: Context, id: string): Promise<MastraDBMessa
 
 /** All messages of a thread, oldest first. Mastra may write them in another order. */
 export async function readRows(context: Context): Promise<Row[]> {
-  const all = await ifExists(() => collect(context.messages({ attachments: 'links' })), []);
+  const all = await ifExists(() => Array.fromAsync(context.messages({ attachments: 'links' })), []);
   return all
     .flatMap((stored) => {
       const head = (layoutOf(stored)['mastra'] as Layout | undefined)?.head;

@@ -2,7 +2,7 @@
 import { ThreadStateStorage } from '@mastra/core/storage';
 import type { Context } from '../../client/context.ts';
 import { gather, hashOf, upsert } from '../contexts.ts';
-import { collect, ifExists } from '../history.ts';
+import { ifExists } from '../history.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
 import { decodeRecord, encodeRecord } from './mastra-records.ts';
 
@@ -41,7 +41,7 @@ export class FastpacaThreadState extends ThreadStateStorage {
 
   async dangerouslyClearAll(): Promise<void> {
     for (const context of await this.#contexts.list(this.#contexts.prefixOf('thread'))) {
-      const messages = await collect(context.messages({ attachments: 'links' }));
+      const messages = await Array.fromAsync(context.messages({ attachments: 'links' }));
       const states = messages.filter(({ id }) => id?.startsWith(ID_PREFIX));
       await gather(states, ({ seq }) => context.remove(seq, { erase: true }));
     }

@@ -38,7 +38,7 @@ bases() {
   printf 'FROM scratch\nADD debian.tar /\n' > context/Dockerfile
   build --tag "$debian" context
 
-  cp -L "$root/node_modules/node/bin/node" /etc/ssl/certs/ca-certificates.crt context/
+  cp -L "$(node --print process.execPath)" /etc/ssl/certs/ca-certificates.crt context/
   cp -rT "$(dirname "$(realpath "$(command -v npm)")")/.." context/npm
   # Only the build stage has these variables. Its short run of the server is in the host's network.
   cat > context/Dockerfile <<END
