@@ -1,6 +1,7 @@
 """Messages as the SDKs of OpenAI, Google and AWS hand them over, and windows as they take them."""
 
 import unittest
+import warnings
 from typing import Any
 
 from google.genai import types
@@ -53,3 +54,13 @@ class ProvidersTest(unittest.TestCase):
         chat = self.client.context(self.id())
         self.assertEqual(chat.append(messages, window={"for": "bedrock"})["window"]["messages"], messages)
         self.assertEqual(chat.window(for_="bedrock")["messages"], messages)
+
+    def test_bytes_of_bedrock_are_decoded_from_both_alphabets_without_a_warning(self) -> None:
+        self.enterContext(warnings.catch_warnings(action="error", category=FutureWarning))
+        for index, text in enumerate(("+/8=", "+/8", "-_8=", "-_8")):
+            with self.subTest(text):
+                chat = self.client.context(f"{self.id()}.{index}")
+                answer = [{"reasoningContent": {"redactedContent": text}}, {"text": "Hi"}]
+                chat.append([{"role": "user", "content": "Hello"}, {"role": "assistant", "content": answer}])
+                reasoning, _ = chat.window(for_="bedrock")["messages"][1]["content"]
+                self.assertEqual(reasoning, {"reasoningContent": {"redactedContent": b"\xfb\xff"}})

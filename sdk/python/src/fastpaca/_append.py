@@ -1,7 +1,5 @@
 """Appends messages: to a context, or as the end of a draft."""
 
-from __future__ import annotations
-
 import base64
 import secrets
 from collections.abc import Mapping
@@ -65,7 +63,8 @@ def _decode(value: Any) -> None:
     elif isinstance(value, dict):
         for name, member in value.items():
             if name in ("bytes", "redactedContent"):
-                value[name] = base64.urlsafe_b64decode(member + "==")
+                # The server returns the alphabet that the writer used.
+                value[name] = base64.urlsafe_b64decode(member.replace("+", "-").replace("/", "_"))
             elif name in HOLDERS:
                 _decode(member)
 
