@@ -19,7 +19,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 KEY = "key-of-the-tests"
 # test/support/programs.ts explains the flag.
-SERVER = [str(ROOT / "node_modules/.bin/node"), "--max-opt=2", str(ROOT / "src/main.ts")]
+SERVER = ["node", "--max-opt=2", str(ROOT / "src/main.ts")]
 
 
 class Server:
@@ -61,7 +61,7 @@ class Server:
         try:
             with urllib.request.urlopen(f"{self.url}/health/ready", context=self.ssl_context) as answer:
                 return answer.status == 200
-        except (urllib.error.URLError, ConnectionError):
+        except urllib.error.URLError, ConnectionError:
             return False
 
 

@@ -52,7 +52,7 @@ def values(items, name):
 
 class WindowTest(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
-        command = [run.ROOT / "node_modules/.bin/node", run.ROOT / "test/sdk/reasoning-model.ts"]
+        command = ["node", run.ROOT / "test/sdk/reasoning-model.ts"]
         mock = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         self.addCleanup(mock.communicate)
         self.addCleanup(mock.kill)

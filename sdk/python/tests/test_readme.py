@@ -62,7 +62,7 @@ class ReadmeTest(unittest.TestCase):
 
     def start_model(self) -> str:
         """Base URL of a model that remembers names."""
-        command = [run.ROOT / "node_modules/.bin/node", run.ROOT / "test/sdk/model.ts"]
+        command = ["node", run.ROOT / "test/sdk/model.ts"]
         model = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         self.addCleanup(model.communicate)
         self.addCleanup(model.kill)

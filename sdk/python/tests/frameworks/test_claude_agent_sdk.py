@@ -90,7 +90,7 @@ class SessionStoreTest(unittest.IsolatedAsyncioTestCase):
         keys = [main, {**main, "subpath": "subagents/a"}]
         for key in keys:
             await self.store.append(key, ENTRIES)
-        node = [ROOT / "node_modules/.bin/node", "--input-type=module", "--eval", COPY]
+        node = ["node", "--input-type=module", "--eval", COPY]
         subprocess.run([*node, main["project_key"], self.prefix, "copy:"], cwd=ROOT, check=True)
         copy = FastpacaSessionStore(self.client, prefix="copy:")
         self.assertEqual((await copy.list_sessions(main["project_key"]))[0]["session_id"], "a:b")
