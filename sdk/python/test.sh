@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks format and types, and runs the tests of the Python client: test.sh, or one file as test.sh test_client or
 # test.sh frameworks.test_guide.
-# Needs python3 >= 3.11 and `npm ci`. Packages are installed into .venv here; --install does only that.
+# Needs python3 >= 3.15, node and `npm ci`. Packages are installed into .venv here; --install does only that.
 set -euo pipefail
 cd "$(dirname "$0")"
 if ! cmp -s requirements.txt .venv/installed.txt; then

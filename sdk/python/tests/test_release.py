@@ -51,6 +51,15 @@ def play(turn):
     draft.stop()
 
 
+def is_breaking(change: griffe.Breakage) -> bool:
+    if change.kind is griffe.BreakageKind.CLASS_REMOVED_BASE:
+        # Type parameters imply Generic. The members of a private base are compared as inherited ones.
+        return any(not str(base).startswith(("Generic[", "_")) for base in change.old_value)
+    # Of values griffe compares only the source text.
+    values = (griffe.BreakageKind.PARAMETER_CHANGED_DEFAULT, griffe.BreakageKind.ATTRIBUTE_CHANGED_VALUE)
+    return change.kind not in values
+
+
 class ReleaseTest(unittest.TestCase):
     def check_out(self, release: str) -> str:
         released = self.enterContext(tempfile.TemporaryDirectory(release))
@@ -64,9 +73,7 @@ class ReleaseTest(unittest.TestCase):
         for release in RELEASES.values():
             released = griffe.load("fastpaca", search_paths=[self.check_out(release)])
             changes = griffe.find_breaking_changes(released, today)
-            # Of values it compares only the source text.
-            values = (griffe.BreakageKind.PARAMETER_CHANGED_DEFAULT, griffe.BreakageKind.ATTRIBUTE_CHANGED_VALUE)
-            self.assertEqual([change.explain() for change in changes if change.kind not in values], [], release)
+            self.assertEqual([change.explain() for change in changes if is_breaking(change)], [], release)
 
     def test_each_reads_what_the_other_wrote(self) -> None:
         released = self.check_out(RELEASE)

@@ -1,13 +1,11 @@
 """The same client for code without asyncio. Each method is that of the asynchronous class, with its signature, run
 to its end."""
 
-from __future__ import annotations
-
 import functools
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from types import EllipsisType
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, Protocol, cast, overload
 
 import httpx
 
@@ -20,11 +18,8 @@ from ._stream import AsyncStream
 from ._transport import Key, Transport
 from ._types import ChangeBatch, Erasure, Frame
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+def blocking[**P, T](method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return run(method(self._inner, *args, **kwargs))
@@ -32,7 +27,9 @@ def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> C
     return call
 
 
-def iterating(method: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> Callable[Concatenate[Any, P], Iterator[T]]:
+def iterating[**P, T](
+    method: Callable[Concatenate[Any, P], AsyncIterator[T]],
+) -> Callable[Concatenate[Any, P], Iterator[T]]:
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
         yield from iterate(method(self._inner, *args, **kwargs))
@@ -40,7 +37,7 @@ def iterating(method: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> Callab
     return call
 
 
-class Stream(Generic[T]):
+class Stream[T]:
     """An endless iterator. ``with`` and ``close`` close its connection; another thread may close it, too."""
 
     def __init__(self, inner: AsyncStream[T]) -> None:

@@ -1,7 +1,5 @@
 """The client: contexts by their ids, and the calls for several of them."""
 
-from __future__ import annotations
-
 import logging
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The loop of ``compact_with``: the server chooses each piece, and the application summarises it."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import logging

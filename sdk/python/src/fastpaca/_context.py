@@ -1,7 +1,5 @@
 """One conversation: each method is one call of the API, with its names, see docs/reference/api.md."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from datetime import datetime

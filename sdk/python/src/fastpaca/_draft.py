@@ -1,7 +1,5 @@
 """Drafts: answers that are stored while they are written, and read from any offset."""
 
-from __future__ import annotations
-
 import contextvars
 import inspect
 import json

@@ -1,7 +1,5 @@
 """The one error class of the client, and the reading of a refusal: its body, and its headers about retries."""
 
-from __future__ import annotations
-
 import calendar
 import json
 import re
@@ -94,7 +92,7 @@ def refusal(url: str, status: int, request_id: str | None, body: bytes) -> Fastp
     try:
         answer = json.loads(body)
         code, message = answer.pop("error"), answer.pop("message")
-    except (ValueError, AttributeError, KeyError, TypeError):
+    except ValueError, AttributeError, KeyError, TypeError:
         is_down = status >= 500
         message = f"{url} answered {status} without the API's JSON. Check base_url, and the proxy before the nodes."
         return FastpacaError(

@@ -1,7 +1,5 @@
 """Arguments, reads and conversions that the adapters share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal
@@ -95,5 +93,4 @@ def standard_base64(data: str) -> str:
 
 
 def epoch_seconds(time: str) -> float:
-    # Python 3.10 does not read "Z".
-    return datetime.fromisoformat(time.replace("Z", "+00:00")).timestamp()
+    return datetime.fromisoformat(time).timestamp()

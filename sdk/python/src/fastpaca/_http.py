@@ -1,7 +1,5 @@
 """One request and its answer, over a blocking or an asynchronous httpx client."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,13 +1,11 @@
 """Timer of an open draft: renews it and polls for a stop while its writer is silent."""
 
-from __future__ import annotations
-
 import asyncio
-import contextvars
 import os
-import threading
 import time
 from collections.abc import Callable, Mapping
+from contextvars import copy_context
+from threading import Thread
 from typing import Any
 from weakref import WeakMethod
 
@@ -44,8 +42,7 @@ class KeepAlive:
         if self._transport.net.is_async:
             self._task = asyncio.create_task(ticks)
         else:
-            variables = contextvars.copy_context()
-            threading.Thread(target=variables.run, args=(run, ticks), name="fastpaca-draft", daemon=True).start()
+            Thread(target=run, args=[ticks], name="fastpaca-draft", daemon=True, context=copy_context()).start()
 
     def is_running(self) -> bool:
         return self._is_alive() and not self._is_expiring

@@ -4,8 +4,6 @@ The rules are those of sdk/src/client/in-flight-and-retry-limits.ts and admissio
 call that was never sent waits for as long as others succeed.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections import Counter
@@ -13,7 +11,7 @@ from typing import NamedTuple
 
 from ._errors import FastpacaError
 from ._net import Net
-from ._wait_queue import Order, Permit, WaitQueue
+from ._wait_queue import Order, WaitQueue
 
 PLACES = 64
 OPEN_MAX = 256
@@ -202,7 +200,7 @@ class Admission:
         self._address = None
         self._has_token = False
 
-    async def _wait(self, queue: WaitQueue[Permit], *, is_first: bool = False) -> Permit | None:
+    async def _wait[Permit](self, queue: WaitQueue[Permit], *, is_first: bool = False) -> Permit | None:
         since = time.monotonic()
         is_patient = is_first and self._is_patient
         permit = await queue.wait(self._net, self._timeout - self._waited, is_patient=is_patient)

@@ -4,17 +4,12 @@ The package is written once, as coroutines over ``Net``. With ``BlockingNet`` th
 event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-import sys
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 def run(call: Any) -> Any:
@@ -26,7 +21,7 @@ def run(call: Any) -> Any:
     raise RuntimeError("a blocking call was suspended")
 
 
-def iterate(items: AsyncIterator[T]) -> Iterator[T]:
+def iterate[T](items: AsyncIterator[T]) -> Iterator[T]:
     """The items of an iterator that never suspends."""
     with contextlib.suppress(StopAsyncIteration):
         while True:
@@ -75,14 +70,14 @@ class BlockingNet:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    async def call(self, function: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
+    async def call[T](self, function: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
         return function()
 
-    async def within(self, seconds: float, call: Coroutine[Any, Any, T]) -> T:
+    async def within[T](self, seconds: float, call: Coroutine[Any, Any, T]) -> T:
         """A blocking call must limit its own waits."""
         return await call
 
-    async def gather(self, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    async def gather[T](self, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
         return [await call for call in calls]
 
 
@@ -93,7 +88,7 @@ class AsyncioNet:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def call(self, function: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
+    async def call[T](self, function: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
         """Calls a blocking function. ``discard`` gets a result that arrives after a cancellation."""
 
         def clean_up(task: asyncio.Task[T]) -> None:
@@ -107,19 +102,12 @@ class AsyncioNet:
             task.add_done_callback(clean_up)
             raise
 
-    async def within(self, seconds: float, call: Coroutine[Any, Any, T]) -> T:
+    async def within[T](self, seconds: float, call: Coroutine[Any, Any, T]) -> T:
         """Raises ``TimeoutError`` for a late call."""
-        if sys.version_info >= (3, 11):
-            # wait_for can swallow a cancellation before Python 3.12.
-            async with asyncio.timeout(seconds):
-                return await call
-        try:
-            return await asyncio.wait_for(call, seconds)
-        except asyncio.TimeoutError as error:
-            # Another class until Python 3.11.
-            raise TimeoutError("timed out") from error
+        async with asyncio.timeout(seconds):
+            return await call
 
-    async def gather(self, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    async def gather[T](self, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
         return await asyncio.gather(*calls)
 
 

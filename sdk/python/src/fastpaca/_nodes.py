@@ -4,8 +4,6 @@ The rules are those of sdk/src/client/routes.ts. All state is a hint, as any nod
 share it without a lock.
 """
 
-from __future__ import annotations
-
 import random
 import time
 import zlib

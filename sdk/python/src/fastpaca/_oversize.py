@@ -1,18 +1,14 @@
 """Saves the rest of a turn when one of its parts is too large to store. A node may never see such a part, so the
 clients replace it. Both are held to the notes of test/sdk/adapters/oversize.json."""
 
-from __future__ import annotations
-
 import base64
 import json
 import logging
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from ._errors import FastpacaError
-
-T = TypeVar("T")
 
 REQUEST_CHARS_MAX = 64 * 1024 * 1024
 """A node closes the connection of a larger request, and its refusal may get lost."""
@@ -26,7 +22,7 @@ BLANK_PNG = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAAC0lEQVR4nGNgAAIAAAU
 """One transparent pixel, for places that take only an image."""
 
 
-async def save_rest(given: Sequence[Any], write: Callable[[list[Any]], Awaitable[T]]) -> T:
+async def save_rest[T](given: Sequence[Any], write: Callable[[list[Any]], Awaitable[T]]) -> T:
     """Calls ``write``. After each refusal for size, notes replace the largest quarter of the content."""
     messages = [dict(message) for message in given]
     lost: list[tuple[str, Any, FastpacaError | None]] = []

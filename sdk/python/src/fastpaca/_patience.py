@@ -4,8 +4,6 @@ The rules are those of sdk/src/client/give-up-silent-calls.ts. A blocking reques
 before it is sent. All state is a hint, which threads share without a lock.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Literal
 

@@ -4,8 +4,6 @@ Two processes that share a socket read each other's answers. A forked child ther
 inherited pools alone: closing one could end the connections of the parent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

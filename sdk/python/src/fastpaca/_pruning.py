@@ -4,8 +4,6 @@ A checkpoint is first replaced by a marker that names these. Readers therefore f
 without its values, and the next call completes an interrupted one.
 """
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ A node accepts a repeated add only with the same chunks at the same offset. So a
 been sent, and anybody may send it again: its own route after a shared call, or a copy of the draft in another process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

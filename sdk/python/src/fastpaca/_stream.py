@@ -1,22 +1,17 @@
 """Streams that resume by themselves: server-sent events from any node, for ``async for``."""
 
-from __future__ import annotations
-
 import json
 import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from ._http import Answer
 from ._transport import Transport, backoff
 from ._types import Change, ChangeBatch
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
-
-class Feed(Protocol[T_co]):
+class Feed[T](Protocol):
     """The state of one stream: where it continues, and what its events mean."""
 
     is_over: bool
@@ -24,11 +19,11 @@ class Feed(Protocol[T_co]):
     async def position(self) -> tuple[str, Mapping[str, Any]] | None:
         """Path and query of the next connection; None if there is nothing to read."""
 
-    def take(self, event_id: str | None, data: str) -> Iterable[T_co]:
+    def take(self, event_id: str | None, data: str) -> Iterable[T]:
         """The items of an event that were not shown yet."""
 
 
-class AsyncStream(Generic[T]):
+class AsyncStream[T]:
     """An endless iterator. ``async with`` and ``aclose`` close its connection."""
 
     def __init__(self, transport: Transport, feed: Feed[T]) -> None:

@@ -1,8 +1,6 @@
 """Sends requests to the nodes, and repeats those that may be repeated. The rest of the package knows calls, not
 attempts."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import itertools
@@ -15,7 +13,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 from urllib.parse import quote, urlencode, urlsplit
 from uuid import UUID
 
@@ -29,9 +27,8 @@ from ._nodes import Nodes, group_of
 from ._patience import PATIENCE, Kind, Patience
 from ._pools import Http, Owner, Pool, Pools, current_owner
 
-T = TypeVar("T")
 Key = str | Callable[[], str]
-Read = Callable[[Answer, float], Awaitable[T]]
+type Read[T] = Callable[[Answer, float], Awaitable[T]]
 """Takes an answer and the deadline of its attempt."""
 Repeat = Literal["always", "guarded", "never"]
 """``always``: the call can be sent again, and its last answer counts. ``guarded``: it is applied once at most, but a
@@ -276,7 +273,7 @@ class Transport:
         lane = UNLIMITED if request.is_stream else limits.lane_of(request.target)
         return Admission(self.net, lane, self._queue_timeout, is_patient=self._retries != 0)
 
-    async def _repeat(self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
+    async def _repeat[T](self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
         started_at = self._first_sent_at or time.monotonic()
         admission = self._admission(request)
         if expired := await admission.enter(None):
@@ -334,7 +331,7 @@ class Transport:
                 ready_at[url] = time.monotonic() + failure.retry_after + pause
         raise AssertionError("unreachable")
 
-    async def _attempt(
+    async def _attempt[T](
         self, index: int, request: Request, read: Read[T], admission: Admission, *, is_new: bool, is_hasty: bool = False
     ) -> T:
         """Releases the place that ``admission`` holds."""
@@ -376,7 +373,7 @@ class Transport:
         timeouts["read"] = self._timeout
         return answer
 
-    async def _ask(self, index: int, request: Request, read: Read[T], *, is_new: bool, is_hasty: bool) -> T:
+    async def _ask[T](self, index: int, request: Request, read: Read[T], *, is_new: bool, is_hasty: bool) -> T:
         url, deadline = self.urls[index], time.monotonic() + self._timeout
         headers = self._headers(request)
         pool = self._pools.current(self.net.is_async)

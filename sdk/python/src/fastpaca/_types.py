@@ -1,10 +1,8 @@
 """Types of what is sent and received, see docs/reference/api.md. At run time most are plain dictionaries."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, Protocol, TypedDict, runtime_checkable
+from typing import Any, Literal, NotRequired, Protocol, TypedDict, runtime_checkable
 
 
 @runtime_checkable
@@ -23,7 +21,7 @@ WindowRequest = bool | Mapping[str, Any]
 """``True``, or ``for``, ``dialect``, ``cache``, ``budget_tokens``, ``full`` and ``attachments`` as for a window."""
 
 
-class _Stored(TypedDict):
+class Message(TypedDict):
     seq: int
     version: int
     role: str
@@ -31,15 +29,12 @@ class _Stored(TypedDict):
     token_count: int
     metadata: dict[str, Any]
     inserted_at: str
-
-
-class Message(_Stored, total=False):
-    id: str
-    author: str
+    id: NotRequired[str]
+    author: NotRequired[str]
     """The person whom its request named. Absent in windows."""
-    edited_at: str
-    replaced_at_version: int
-    branch: bool
+    edited_at: NotRequired[str]
+    replaced_at_version: NotRequired[int]
+    branch: NotRequired[bool]
 
 
 class FoundMessage(TypedDict):
@@ -82,7 +77,7 @@ class WindowRecall(_Meaning):
     """False if a bound or the archive has ended the search."""
 
 
-class _Window(TypedDict):
+class Window(TypedDict):
     version: int
     config_revision: int
     messages: list[dict[str, Any]]
@@ -94,30 +89,27 @@ class _Window(TypedDict):
     over_budget: bool
     prefix_hash: str
     stable_since_version: int
-
-
-class Window(_Window, total=False):
-    system: Any
+    system: NotRequired[Any]
     """System text, with ``for_="anthropic"``, ``"bedrock"`` and ``"ai-sdk"``."""
-    contents: list[Any]
+    contents: NotRequired[list[Any]]
     """Instead of ``messages``, with ``for_="gemini"``."""
-    systemInstruction: Any
+    systemInstruction: NotRequired[Any]
     """System text, with ``for_="gemini"``."""
-    input: list[Any]
+    input: NotRequired[list[Any]]
     """Instead of ``messages``, with ``for_="openai-responses"``."""
-    instructions: str
+    instructions: NotRequired[str]
     """System text that opens the window, with ``for_="openai-responses"``."""
-    prompt_cache_key: str
+    prompt_cache_key: NotRequired[str]
     """With ``cache``, for OpenAI's parameter of this name."""
-    overhead_tokens: int
-    dialect: str
-    turns: list[int]
+    overhead_tokens: NotRequired[int]
+    dialect: NotRequired[str]
+    turns: NotRequired[list[int]]
     """With ``turns=True``: the seqs of the questions, each of which begins a turn."""
-    recalled: WindowRecall
+    recalled: NotRequired[WindowRecall]
     """With ``recall_tokens``, once messages have left: those that the window quotes before its newest question."""
 
 
-class _Context(TypedDict):
+class ContextInfo(TypedDict):
     id: str
     status: Literal["active", "tombstoned"]
     token_budget: int
@@ -139,29 +131,26 @@ class _Context(TypedDict):
     last_usage: dict[str, Any] | None
     created_at: str
     updated_at: str
-
-
-class ContextInfo(_Context, total=False):
-    tokenizer: dict[str, str]
-    app: dict[str, Any]
-    model_fit: dict[str, Any]
-    forked_from: dict[str, Any]
-    checksum_key: str
-    imported_seq: int
-    erasing: bool
-    retained: dict[str, str]
+    tokenizer: NotRequired[dict[str, str]]
+    app: NotRequired[dict[str, Any]]
+    model_fit: NotRequired[dict[str, Any]]
+    forked_from: NotRequired[dict[str, Any]]
+    checksum_key: NotRequired[str]
+    imported_seq: NotRequired[int]
+    erasing: NotRequired[bool]
+    retained: NotRequired[dict[str, str]]
     """The owner's ``user_id`` and the ``app``, where the metadata does not name them."""
-    shared: bool
+    shared: NotRequired[bool]
     """Present if people have written in it, and nobody owns it."""
-    share: Literal["whole", "part"]
+    share: NotRequired[Literal["whole", "part"]]
     """With ``user``: how much of it an erasure of that person takes."""
-    has_others: bool
+    has_others: NotRequired[bool]
     """With the share ``whole``: it is older than authors, and other people have written since."""
-    last_message: Message | None
+    last_message: NotRequired[Message | None]
     """With ``include="last_message"``."""
-    preview: dict[str, Any]
+    preview: NotRequired[dict[str, Any]]
     """With ``include="preview"``: the ``first`` question and the ``last`` message, cut short, and the ``calls``."""
-    last_message_at: str
+    last_message_at: NotRequired[str]
     """With ``order="last_message_at"``."""
 
 
@@ -170,17 +159,14 @@ class ContextsPage(TypedDict):
     next_cursor: str | None
 
 
-class _Left(TypedDict, total=False):
-    left: bool
-    """With ``user``: present if her listing no longer has the context."""
-
-
-class Change(_Left, TypedDict):
+class Change(TypedDict):
     id: str
     version: int
     last_seq: int
     """0 for a purged context."""
     status: Literal["active", "tombstoned", "purged"]
+    left: NotRequired[bool]
+    """With ``user``: present if her listing no longer has the context."""
 
 
 class ChangeBatch(TypedDict):
@@ -193,15 +179,12 @@ class ChangeBatch(TypedDict):
     """The stream has not caught up yet."""
 
 
-class _Others(TypedDict, total=False):
-    others: list[int]
-    """If a listing says ``has_others``: the messages that her export leaves out."""
-
-
-class Share(_Others, TypedDict):
+class Share(TypedDict):
     share: Literal["whole", "part", "none"]
     seqs: list[int]
     """With ``part``: her messages and the answers to them, removed ones too."""
+    others: NotRequired[list[int]]
+    """If a listing says ``has_others``: the messages that her export leaves out."""
 
 
 @dataclass(frozen=True)
@@ -228,15 +211,12 @@ class SearchResult(TypedDict):
     score: float
 
 
-class _RecalledMessage(TypedDict):
+class RecalledMessage(TypedDict):
     seq: int
     role: str
     inserted_at: str
     text: str
-
-
-class RecalledMessage(_RecalledMessage, total=False):
-    offset: int
+    offset: NotRequired[int]
     """Of a shortened text: the position in the whole text at which the shown part begins."""
 
 
@@ -295,33 +275,30 @@ class _CostTokens(TypedDict):
     output_tokens: int
 
 
-class _CallCost(_CostTokens):
-    version: int
-    at: str
-    cause: Literal["first", "expired", "compact", "cut", "edit"] | None
-
-
 class CallError(TypedDict):
     status: int | None
     code: str | None
 
 
-class CallCost(_CallCost, total=False):
-    id: str
-    step: int
-    model: str
-    provider: str
-    service_tier: str
-    cache_write_tokens: int
-    cache_write_1h_tokens: int
-    unmeasured: bool
-    usd: float | None
+class CallCost(_CostTokens):
+    version: int
+    at: str
+    cause: Literal["first", "expired", "compact", "cut", "edit"] | None
+    id: NotRequired[str]
+    step: NotRequired[int]
+    model: NotRequired[str]
+    provider: NotRequired[str]
+    service_tier: NotRequired[str]
+    cache_write_tokens: NotRequired[int]
+    cache_write_1h_tokens: NotRequired[int]
+    unmeasured: NotRequired[bool]
+    usd: NotRequired[float | None]
     """With ``include="usd"``."""
-    status: Literal["completed", "stopped", "failed", "lost"]
+    status: NotRequired[Literal["completed", "stopped", "failed", "lost"]]
     """Only of a call that the store made, as are the next three."""
-    error: CallError
-    first_token_ms: int | None
-    duration_ms: int | None
+    error: NotRequired[CallError]
+    first_token_ms: NotRequired[int | None]
+    duration_ms: NotRequired[int | None]
 
 
 class CostSum(_CostTokens):
@@ -352,15 +329,12 @@ class BillRow(PricedSum):
     key: str | None
 
 
-class _Bill(TypedDict):
+class Bill(TypedDict):
     rows: list[BillRow]
     total: PricedSum
     unpriced_models: list[str]
     next_cursor: str | None
-
-
-class Bill(_Bill, total=False):
-    without_context: PricedSum
+    without_context: NotRequired[PricedSum]
     """Calls that were only passed on, and those of purged contexts. Only in a sum of the whole tenant."""
 
 

@@ -3,18 +3,15 @@
 The rules are those of sdk/src/client/wait-queue.ts.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 from ._net import Net, Wakeup
 
-Permit = TypeVar("Permit")
 Order = Literal["fifo", "adaptive"]
 """``adaptive``: oldest first, but newest first while the queue stands."""
 
@@ -29,13 +26,13 @@ OLDEST_EVERY = 8
 
 
 @dataclass(eq=False)
-class Waiter(Generic[Permit]):
+class Waiter[Permit]:
     since: float
     wakeup: Wakeup
     permit: Permit | None = None
 
 
-class WaitQueue(Generic[Permit]):
+class WaitQueue[Permit]:
     def __init__(self, take: Callable[[], Permit | None], give_back: Callable[[Permit], None], order: Order) -> None:
         self.lock = threading.RLock()
         """Also guards the state behind ``take``. Reentrant, as a signal handler may make a call."""

@@ -1,7 +1,5 @@
 """A session store of the Claude Agent SDK: a context for each transcript, a message for each entry."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ A session is a context: a header with the initial state, then one message for ea
 is the sum of their deltas. The state of an app or a user is a context with one message for each key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import time
@@ -14,6 +12,7 @@ from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from copy import deepcopy
 from functools import partial
+from itertools import batched
 from typing import Any, NamedTuple
 from urllib.parse import quote
 from weakref import WeakValueDictionary
@@ -134,8 +133,7 @@ class FastpacaSessionService(BaseSessionService):
         ids = [info["id"] async for info in found if info["message_count"] > 0]
         sessions = []
         shared: dict[str, Json] = {}
-        for start in range(0, len(ids), PARALLEL_READS):
-            contexts = [self._client.context(name) for name in ids[start : start + PARALLEL_READS]]
+        for contexts in batched(map(self._client.context, ids), PARALLEL_READS, strict=False):
             for context, log in zip(contexts, await asyncio.gather(*map(read_log, contexts)), strict=True):
                 key = _key_of(log)
                 if key is None or self._context(key).id != context.id:
@@ -202,8 +200,8 @@ class FastpacaSessionService(BaseSessionService):
         """Each key is upserted by itself, so that concurrent sessions keep each other's keys."""
         for scope, path in ((State.APP_PREFIX, key[:1]), (State.USER_PREFIX, key[:2])):
             messages = [_state_message(name, value) for name, value in delta.items() if name.startswith(scope)]
-            for start in range(0, len(messages), APPEND_MAX):
-                await save_rest(messages[start : start + APPEND_MAX], partial(self._context(path).append, upsert=True))
+            for batch in batched(messages, APPEND_MAX, strict=False):
+                await save_rest(batch, partial(self._context(path).append, upsert=True))
 
     async def _shared_state(self, key: SessionKey) -> Json:
         app, user = await asyncio.gather(self._read_state(key[:1]), self._read_state(key[:2]))

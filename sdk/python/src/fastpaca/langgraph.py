@@ -10,8 +10,6 @@ follow within ``REGION`` messages. A write further away begins another region, w
 Messages with the role ``call`` are left by earlier versions, and nothing reads them.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

@@ -1,14 +1,16 @@
 """A session of the OpenAI Agents SDK."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import replace
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+from typing import Any, Literal, cast
+
+lazy from agents import RunContextWrapper, TResponseInputItem
+lazy from agents.memory import SessionSettings
+lazy from agents.run import CallModelData, ModelInputData
 
 from ._adapters.agents_calls import UNANSWERED as UNANSWERED
 from ._adapters.agents_calls import reopened, with_valid_ids
@@ -21,12 +23,6 @@ from ._frameworks import LAYOUT, async_context
 from ._oversize import save_rest
 from ._types import Message, NewMessage
 
-if TYPE_CHECKING:
-    from agents import RunContextWrapper, TResponseInputItem
-    from agents.memory import SessionSettings
-    from agents.run import CallModelData, ModelInputData
-
-_Metered = TypeVar("_Metered")
 TAIL_MAX = 1000
 LOOK_BACK = 200
 """Items before the window among which calls without a result stay."""
@@ -81,11 +77,11 @@ class FastpacaSession:
         self.session_id = self._context.id
         self.session_settings = session_settings
 
-    def meter(self, target: _Metered, *, provider: object = "") -> _Metered:
+    def meter[T](self, target: T, *, provider: object = "") -> T:
         """Wraps a ``Model``, a ``ModelProvider`` or the OpenAI client of a compaction, to report each call with its
         model, also if the run fails or is stopped. ``provider``: its name or base URL, for the price."""
         self._lacks_meter = False
-        return cast("_Metered", self._bill.meter(target, str(provider or "")))
+        return cast("T", self._bill.meter(target, str(provider or "")))
 
     async def fit_input(self, data: CallModelData[Any]) -> ModelInputData:
         """A ``call_model_input_filter`` that sends the window at each step of a tool loop, and at the first step
@@ -234,8 +230,6 @@ class FastpacaSession:
 
 
 def _session_settings(fields: Mapping[str, Any]) -> SessionSettings:
-    from agents.memory import SessionSettings
-
     if unknown := fields.keys() - SessionSettings().to_dict().keys():
         raise TypeError(f"session_settings has unknown fields {sorted(unknown)}. Pass those of SessionSettings.")
     return SessionSettings(**fields)

@@ -1,5 +1,6 @@
 """Message history of Pydantic AI, as a capability that loads and saves around each model call."""
 
+# At run time, Pydantic AI's AgentNode is a string, so AgentNode[Any] cannot be evaluated.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Tools with which a model looks up what was said. They need no package of a provider or framework."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

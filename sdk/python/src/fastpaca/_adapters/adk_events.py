@@ -1,8 +1,6 @@
 """Codec between events of Google ADK and stored messages. The content becomes parts that windows
 and the console read; the other fields of an event are in the metadata."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

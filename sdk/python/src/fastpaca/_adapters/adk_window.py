@@ -8,8 +8,6 @@ content depends on its invocation:
 - Of those, the newest that still wait for an answer or reach into the window: whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import pairwise
 from typing import Any

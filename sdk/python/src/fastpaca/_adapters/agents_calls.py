@@ -3,8 +3,6 @@
 The next input may answer them. Otherwise the runner drops them, with the reasoning before them.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 Item = dict[str, Any]

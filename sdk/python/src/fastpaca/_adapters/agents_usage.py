@@ -1,8 +1,6 @@
 """Reports the model calls of the OpenAI Agents SDK: those that a wrapped model sees, and the others from the usage of
 their run. None calibrates, as a prompt has the run's items beside the window."""
 
-from __future__ import annotations
-
 import uuid
 import weakref
 from collections import deque
@@ -10,6 +8,8 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager, nullcontext
 from dataclasses import replace
 from typing import Any
+
+lazy from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
 from .usage import called_tools, report_usage
@@ -109,8 +109,6 @@ class RunBill:
     async def _send(
         self, usage: Any, name: str | None = None, raw: Any = None, tools: Any = None, **report: Any
     ) -> None:
-        from pydantic_core import to_jsonable_python
-
         if self._context is not None:
             report["id"] = name if name and name != "__fake_id__" else uuid.uuid4().hex
             report["usage"] = usage and {**to_jsonable_python(usage), "raw": raw, **(tools or {})}

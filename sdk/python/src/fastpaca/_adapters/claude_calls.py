@@ -1,7 +1,5 @@
 """Finds the model calls in entries of a transcript. The JavaScript client has the same rules."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

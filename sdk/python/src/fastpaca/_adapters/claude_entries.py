@@ -1,8 +1,6 @@
 """Codec between transcript entries of the Claude Agent SDK and stored messages. The JavaScript
 client has the same layout."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """Finds the model calls in the state of LangGraph's threads, which has the same answer many times."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections import OrderedDict, deque

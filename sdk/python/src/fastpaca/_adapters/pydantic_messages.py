@@ -1,8 +1,6 @@
 """Codec between messages of Pydantic AI and stored ones. Parts are stored as Pydantic AI writes
 them, and the other fields of a message in its metadata."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from itertools import groupby

@@ -1,8 +1,6 @@
 """The passages that a window recalls for its question. Only the model's request gets them, so that
 they are in no history of a run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pydantic_ai.messages import ModelMessage, ModelRequest, ToolReturnPart, UserPromptPart

@@ -1,8 +1,6 @@
 """Runs that a UI adapter of Pydantic AI starts. The browser sends its copy of the chat, or its newest
 message. Only its new turn counts, as with ``manage_message_history="server"``."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

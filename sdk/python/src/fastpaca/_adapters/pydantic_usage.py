@@ -1,10 +1,11 @@
 """Reports the model calls of a run of Pydantic AI, with rejected and stopped ones."""
 
+# At run time, Pydantic AI's AgentNode is a string, so AgentNode[Any] cannot be evaluated.
 from __future__ import annotations
 
 from asyncio import CancelledError
 from copy import copy
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, Self
 from uuid import uuid4
 
 import anyio
@@ -16,8 +17,6 @@ from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
 from .usage import UNFINISHED, called_tools, price_modes, report_usage
-
-M = TypeVar("M")
 
 
 class Ended(NamedTuple):
@@ -44,7 +43,7 @@ class Meter(AbstractCapability[Any]):
     def get_serialization_name(cls) -> None:
         return None
 
-    async def for_run(self: M, ctx: RunContext[Any]) -> M:
+    async def for_run(self, ctx: RunContext[Any]) -> Self:
         return copy(self)
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:

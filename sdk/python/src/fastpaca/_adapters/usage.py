@@ -1,7 +1,5 @@
 """Reports the model calls of all adapters. A report never fails a run."""
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import logging
