@@ -55,7 +55,7 @@ prepare_downloads() {
     "${git[@]}" -c user.name=test -c user.email=test@example.com commit --no-gpg-sign -qm test
   fi
   cp test/install/first-window.sh "$downloads"
-  for name in bash curl python3 sleep; do
+  for name in bash curl python3.15 sleep; do
     ln -s "$(PATH=$SYSTEM_PATH:$PATH command -v "$name")" "$work/bin"
   done
   chmod -R a+rX "$work"

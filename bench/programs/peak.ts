@@ -42,7 +42,7 @@ const options = startProgram('peak', {
   peak: flag(positive, '20', 'seconds at twice the capacity'),
   after: flag(positive, '15', 'seconds at half the capacity'),
   skip: flag(positive, '5', 'seconds that do not count, at the start of both'),
-  python: flag(String, PYTHON, 'path of Python 3.11 or later, with httpx'),
+  python: flag(String, PYTHON, 'path of Python 3.15 or later, with httpx'),
   profile: PROFILE,
 });
 if (options.skip >= Math.min(options.peak, options.after)) {
