@@ -1,7 +1,8 @@
 /** Finds the other nodes: polls the seeds, and every address learned from them, for their hello. */
 import { Client } from 'undici';
 import { messageOf } from '../base/errors.ts';
-import { MEMBER_FIELDS, NoCommonKeyError, asCount, asFormats, asList, asMembers, asNullable, asObject, asOptional, asString, asText, hostOf, recordDigest, resolveAddress, type Formats, type FoundingRecord, type Member, type PeerDialer } from '../transport/index.ts';
+import { hostOf } from '../config/hosts.ts';
+import { MEMBER_FIELDS, NoCommonKeyError, asCount, asFormats, asList, asMembers, asNullable, asObject, asOptional, asString, asText, recordDigest, resolveAddress, type Formats, type FoundingRecord, type Member, type PeerDialer } from '../transport/index.ts';
 
 export const HELLO_PATH = '/hello';
 const POLL_MS = 200;
@@ -62,6 +63,8 @@ interface DiscoveryOptions {
   /** Store of this node, to recognise its own answers. */
   readonly storeId: string;
   readonly dialer: PeerDialer;
+  /** True while no key keeps strangers out. Only the seeds are polled then. */
+  readonly isOpen: () => boolean;
   readonly onChange: () => void;
 }
 
@@ -165,6 +168,7 @@ export class Discovery {
 
   /** Adds the addresses of a hello to those that are polled. */
   learn(hello: NodeHello): void {
+    if (this.#options.isOpen()) return;
     for (const address of [hello.address, ...hello.known]) this.#addTarget(address, hostOf(address));
   }
 

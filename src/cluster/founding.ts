@@ -23,6 +23,7 @@ const COMMIT_PATH = '/founding/commit';
 const JOIN_PATH = '/join';
 export const PROMISE_FACT = 'founding/promise';
 const JOIN_RETRY_MS = 500;
+const ONLY_SEEDS = '; without FASTPACA_CLUSTER_SECRET, each must be in FASTPACA_CLUSTER_SEED';
 
 /**
  * `refused`: the promise or the data directory of this node contradicts the cluster that exists.
@@ -80,13 +81,14 @@ export class Founding {
       self: () => this.hello(),
       storeId: options.identity.storeId,
       dialer: options.dialer,
+      isOpen: () => options.keys.isOpen,
       onChange: () => void this.#steps(),
     });
   }
 
   /** Continues from what the disk says. Founding goes on after this resolves, until `onFounded`. */
   async open(): Promise<void> {
-    const { facts, keys, clusterSize, founder, identity, logger, seeds } = this.#options;
+    const { facts, keys, clusterSize, founder, identity, seeds } = this.#options;
     const promise = readFact(facts, PROMISE_FACT, asFoundingRecord);
     if (promise !== null) this.#setPromise(promise);
     const record = readFounded(facts);
@@ -99,7 +101,7 @@ export class Founding {
       if (founder !== null && founder !== identity.name) this.#notAdmitted = `waiting for the cluster that node '${founder}' founds (FASTPACA_CLUSTER_FOUNDER)`;
       if (this.#notAdmitted !== null || (await this.discovery.findsCluster())) this.#state = 'joiner';
       else await this.#commit(this.#createRecord([]));
-    } else if (keys.isOpen) logger.warn({ type: 'founding' }, 'founding is open: without FASTPACA_CLUSTER_SECRET any node that reaches this one can take part');
+    }
     const isAlone = seeds.length === 0 && this.#rejoin === null && this.#record?.members.length === 1;
     if (!isAlone) this.discovery.open();
   }
@@ -200,7 +202,7 @@ export class Founding {
     // A member with an emptied disk and no secret must not found a second cluster beside its own.
     const obstacles = keys.isOpen ? this.discovery.strangers().map((address) => `a node at ${address} has a key that this node lacks, and may belong to an existing cluster`) : [];
     if (names.length > clusterSize) obstacles.push(`founding a cluster of ${clusterSize}, but ${names.length} nodes are here: ${names.join(', ')}; FASTPACA_CLUSTER_SIZE must be the exact number`);
-    if (names.length < clusterSize) obstacles.push(`founding a cluster of ${clusterSize}: seen ${names.join(', ')}; ${clusterSize - names.length} more needed`);
+    if (names.length < clusterSize) obstacles.push(`founding a cluster of ${clusterSize}: seen ${names.join(', ')}; ${clusterSize - names.length} more needed${keys.isOpen ? ONLY_SEEDS : ''}`);
     for (const hello of seen) {
       if (hello.clusterSize !== clusterSize) obstacles.push(`node '${hello.name}' founds a cluster of ${hello.clusterSize}, this node one of ${clusterSize} (FASTPACA_CLUSTER_SIZE)`);
       if (hello.blocked !== null) obstacles.push(`node '${hello.name}' cannot take part: ${hello.blocked}`);
@@ -277,6 +279,11 @@ export class Founding {
     const self = record.members.find((member) => member.name === name);
     if (self === undefined) throw refusal(`${describe(record)} does not name node '${name}'`);
     if (self.storeId !== storeId) throw refusal(`${describe(record)} names node '${name}' with another data directory (store ${self.storeId}, here ${storeId})`);
+    // Without a secret the caller may be anyone, so the proposer must show the record at a seed's address.
+    const proposer = this.discovery.seen().find((hello) => hello.storeId === record.members[0]?.storeId);
+    if (this.#options.keys.isOpen && this.#promise === null && proposer?.promised !== recordDigest(record)) {
+      throw refusal(`node '${name}' has no FASTPACA_CLUSTER_SECRET, and no node of its FASTPACA_CLUSTER_SEED proposes ${describe(record)}`);
+    }
   }
 
   /** Promises `record` unless this node has promised before. Resolves to the promise that holds, synced. */

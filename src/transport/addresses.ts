@@ -5,14 +5,10 @@ import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { within } from '../base/pause.ts';
+import { hostOf } from '../config/hosts.ts';
 
 const LOOKUP_MS = 3000;
 const ROUTE_MS = 1000;
-
-/** The host of host:port, an IPv6 address without its brackets. */
-export function hostOf(address: string): string {
-  return address.slice(0, address.lastIndexOf(':')).replace(/^\[(.*)\]$/, '$1');
-}
 
 function join(host: string, port: string | number): string {
   return `${isIPv6(host) ? `[${host}]` : host}:${port}`;

@@ -186,6 +186,8 @@ export class PeerDoor {
   /** Connections that have not proved their key yet, oldest first. */
   readonly #handshakes = new Map<string, Handshake>();
   readonly #proving = new WeakMap<TLSSocket, string>();
+  /** The key that each connection has proved. */
+  readonly #proved = new WeakMap<Duplex, PeerKey>();
   #server: Server | null = null;
 
   /** `onRefused`: called for each connection without a common key, or without proof of it. */
@@ -204,10 +206,17 @@ export class PeerDoor {
       this.#proving.set(socket, id);
       return this.#handshakes.get(id)?.key.secret ?? null;
     };
-    const server = createServer({ ...SUITE, pskCallback, handshakeTimeout: HANDSHAKE_MS, keepAliveTimeout: KEEP_ALIVE_MS }, handler);
+    const shouldUpgradeCallback = (request: IncomingMessage): boolean => this.#admits(request);
+    const server = createServer({ ...SUITE, pskCallback, shouldUpgradeCallback, handshakeTimeout: HANDSHAKE_MS, keepAliveTimeout: KEEP_ALIVE_MS }, (request, response) => {
+      if (this.#admits(request)) handler(request, response);
+    });
     server.prependListener('secureConnection', (socket) => {
       // A session ticket is no proof: it outlives its key.
-      if (!this.#handshakes.delete(this.#proving.get(socket) ?? '')) socket.destroy();
+      const id = this.#proving.get(socket) ?? '';
+      const handshake = this.#handshakes.get(id);
+      if (handshake === undefined) return void socket.destroy();
+      this.#handshakes.delete(id);
+      this.#proved.set(socket, handshake.key);
     });
     server.on('tlsClientError', (error) => {
       // A node that stops or stalls during the handshake is not refused.
@@ -215,6 +224,12 @@ export class PeerDoor {
     });
     this.#server = server;
     return server;
+  }
+
+  /** Closes a connection that has outlived the public key, which ends with the founding. */
+  #admits({ socket }: IncomingMessage): boolean {
+    if (this.#proved.get(socket) === PUBLIC_KEY && !this.#keys.isOpen) socket.destroy();
+    return !socket.destroyed;
   }
 
   /** Handles an upgrade of PEER_PATH. */

@@ -1,7 +1,7 @@
 /**
  * Authenticated links between nodes: TLS, frames, requests, and fencing of stale disks. Does not look at what it sends.
  */
-export { hostOf, ownAddress, resolveAddress } from './addresses.ts';
+export { ownAddress, resolveAddress } from './addresses.ts';
 export { NoCommonKeyError, PEER_PATH, PeerDialer, PeerDoor, PeerKeys } from './channel.ts';
 export { ClusterClock, MACHINE_TIME } from './clock.ts';
 export { asBoolean, asCount, asList, asNullable, asObject, asOptional, asString, asText, decodeDocument, DocumentError, encodeDocument, type Decoder } from './documents.ts';

@@ -12,7 +12,7 @@ import type { Duplex } from 'node:stream';
 import { createSecureContext, TLSSocket } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import type { TlsConfig } from '../config/config.ts';
-import { hostOf } from './addresses.ts';
+import { hostOf } from '../config/hosts.ts';
 import { refuseUpgrade } from './channel.ts';
 import { messageOf, StartError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';

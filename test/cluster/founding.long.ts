@@ -503,3 +503,31 @@ test('nodes without any key found openly and demand the minted key afterwards', 
   await until(() => /no key in common/.test(late.missing), 'a fourth is turned away');
   assert.equal(late.founded, null);
 });
+
+for (const name of ['0', 'z']) {
+  test(`without a secret, the node '${name}' outside the seeds neither founds nor joins`, async () => {
+    const nodes = await group(['a', 'b', 'c'], { secrets: [] });
+    const [stray] = await group([name], { size: 3, secrets: [] });
+    stray.seeds = nodes[0].seeds;
+    for (const node of nodes) node.admits = true;
+    await Promise.all([nodes[0].start(), nodes[1].start(), stray.start()]);
+    await letThemLook([...nodes, stray]);
+    assert.match(nodes[0].missing, /seen a, b; 1 more needed; without FASTPACA_CLUSTER_SECRET/);
+    await nodes[2].start();
+    await untilOneCluster(nodes);
+    await until(() => /no key in common/.test(stray.missing), 'the stray node to be turned away');
+    assert.equal(stray.founded, null);
+  });
+}
+
+test('without a secret, a node promises no record that its proposer has not shown', async () => {
+  const [a, b] = await group(['a', 'b', 'c'], { secrets: [] });
+  await Promise.all([a.start(), b.start()]);
+  await letThemLook([a, b]);
+  const known = [a, b].map(({ name, address, founding }) => ({ name, address, storeId: founding?.hello().storeId }));
+  const record = { clusterId: 'forged', members: [...known, { name: 'z', address: a.address, storeId: 'z' }], mintedKey: 'k' };
+  for (const node of [a, b]) {
+    const answer = await node.app?.inject({ method: 'POST', path: '/founding/promise', body: { record } });
+    assert.match(answer?.body ?? '', /no node of its FASTPACA_CLUSTER_SEED proposes/);
+  }
+});
