@@ -15,6 +15,14 @@ import type { Protocol } from './protocols/protocol.ts';
  */
 export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerResponse;
 
+/**
+ * What happens to the key in a program's request.
+ * `passed`: the upstream gets it.
+ * `withheld`: it is a key for Anthropic's API, and the upstream was named only for OpenAI's.
+ * `unused`: it is a key for this node, or the node has its own for the upstream.
+ */
+export type CallerKey = 'passed' | 'withheld' | 'unused';
+
 export interface Call {
   readonly api: ModelApi;
   readonly client: ClientName;
@@ -26,6 +34,7 @@ export interface Call {
   readonly endpoint?: Endpoint | undefined;
   /** Null for a GET. */
   readonly body: ModelBody | null;
+  readonly callerKey: CallerKey;
   /** Headers of the request that the upstream gets. */
   readonly headers: Readonly<Record<string, string>>;
   /** Parameters of the request that the upstream gets, as they were written. */

@@ -77,11 +77,16 @@ export class Gateway {
   }
 
   /**
-   * Whether a call to this API or endpoint is sent upstream with an API key that the operator has
-   * configured. Throws ApiError not_found.
+   * Whether the operator has configured a key for the upstream of a call, and has named that
+   * upstream for the call's API. Throws ApiError not_found.
    */
-  hasKey({ api, endpoint }: Pick<Call, 'api' | 'endpoint'>): boolean {
-    return endpoint === undefined ? this.#upstreamFor(api).hasKey : endpoint.key !== null;
+  upstreamOf({ api, endpoint }: Pick<Call, 'api' | 'endpoint'>): {
+    hasKey: boolean;
+    isNamed: boolean;
+  } {
+    if (endpoint !== undefined) return { hasKey: endpoint.key !== null, isNamed: true };
+    const upstream = this.#upstreamFor(api);
+    return { hasKey: upstream.hasKey, isNamed: upstream.api === api };
   }
 
   /** The provider that the call's record will name. Throws ApiError not_found. */

@@ -3,7 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { FastifyRequest } from 'fastify';
 import type { Config } from '../../src/config/config.ts';
-import { modelPathOf, passedParts } from '../../src/http/routes/passed-path-and-headers.ts';
+import {
+  callerKeyOf,
+  modelPathOf,
+  passedParts,
+} from '../../src/http/routes/passed-path-and-headers.ts';
 
 const KEY = 'the-key-of-the-store';
 const END_USER = 'x-litellm-end-user-id';
@@ -13,13 +17,15 @@ function passed(
   {
     grant = { via: 'key' } as object,
     hasKey = false,
+    isNamed = true,
     listed = [] as string[],
     url = '/v1/responses',
   } = {},
 ) {
   const headers = { authorization: `Bearer ${KEY}`, ...given };
   const request = { grant, url, headers, raw: { url, headers } } as unknown as FastifyRequest;
-  return passedParts(request, { upstream: { headers: listed } } as unknown as Config, { hasKey });
+  const config = { upstream: { headers: listed } } as unknown as Config;
+  return passedParts(request, config, callerKeyOf(request, { hasKey, isNamed }));
 }
 
 const headersOf = (names: string) =>
@@ -45,6 +51,7 @@ test("credentials pass only on a node that has neither keys nor the upstream's k
   const at = (via: string, hasKey: boolean) => passed(own, { grant: { via }, hasKey }).headers;
   assert.deepEqual(at('open', false), { ...own, authorization: `Bearer ${KEY}` });
   assert.deepEqual([at('open', true), at('key', false), at('key', true)], [{}, {}, {}]);
+  assert.deepEqual(passed(own, { grant: { via: 'open' }, isNamed: false }).headers, {});
 });
 
 test("the query passes as it was written, without access_token and the caller's key", () => {

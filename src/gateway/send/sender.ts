@@ -68,8 +68,19 @@ export class Sender {
   #open(call: Call, { path, changes, signal }: Sending): Promise<UpstreamAnswer | ApiError> {
     const { api, headers, query } = call;
     const body = call.body?.send(changes) ?? null;
-    return this.#upstream
-      .open(path, { api, body, headers, query, signal })
-      .catch((error: unknown) => failureOf(error, signal));
+    return this.#upstream.open(path, { api, body, headers, query, signal }).then(
+      (answer) => (call.callerKey === 'withheld' ? explainWithheldKey(answer) : answer),
+      (error: unknown) => failureOf(error, signal),
+    );
   }
+}
+
+/** The upstream's own words would blame the program's key, which it never got. */
+function explainWithheldKey(answer: UpstreamAnswer): UpstreamAnswer {
+  if (answer.status !== 401 && answer.status !== 403) return answer;
+  const message =
+    "The upstream got no key, because this node passes a key for Anthropic's API only to FASTPACA_ANTHROPIC_URL. " +
+    'Set that variable to the server that may have the key.';
+  const text = JSON.stringify({ type: 'error', error: { type: 'authentication_error', message } });
+  return { ...answer, text, headers: { ...answer.headers, 'content-type': 'application/json' } };
 }

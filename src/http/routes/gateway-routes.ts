@@ -27,7 +27,7 @@ import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.
 import { assertBelowDailyLimit } from './daily-limit.ts';
 import { HEADERS, isProvidersChat, turnOf } from './gateway-turn.ts';
 import { IDEMPOTENCY_KEY } from './message-routes.ts';
-import { modelPathOf, passedParts, passesKey } from './passed-path-and-headers.ts';
+import { callerKeyOf, modelPathOf, passedParts } from './passed-path-and-headers.ts';
 import { anyObject, CONTEXT, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
 
 const NAMED_CALL = /^(?:\/v1)+\/(?:chat\/completions|responses|messages)(?:\?|$)/;
@@ -150,7 +150,7 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const assertBelowLimit = (app: string | undefined) => assertBelowDailyLimit(call, app, deps);
   if (isPaid(path)) await assertBelowLimit(call.appName);
   if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
-  const mayBeProviders = path.startsWith('/responses') && passesKey(request, gateway.hasKey(call));
+  const mayBeProviders = path.startsWith('/responses') && call.callerKey === 'passed';
   if (mayBeProviders && (await isProvidersChat(request, body.fields, deps)))
     return gateway.passOn(path, call);
   const turn = protocol && turnOf(request, { protocol, body }, deps);
@@ -252,6 +252,7 @@ function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps)
   const { raw, request } = reply;
   const api = modelApiOf(request.url, request.headers) ?? 'openai';
   const { upstream: endpoint } = deps.apps.of(appNameOf(request).appName);
+  const callerKey = callerKeyOf(request, gatewayOf(deps).upstreamOf({ api, endpoint }));
   return {
     api,
     endpoint,
@@ -259,7 +260,8 @@ function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps)
     tenant: request.grant.tenant,
     ...appNameOf(request),
     body,
-    ...passedParts(request, config, { hasKey: gatewayOf(deps).hasKey({ api, endpoint }) }),
+    callerKey,
+    ...passedParts(request, config, callerKey),
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
     hasLeft: async () => {

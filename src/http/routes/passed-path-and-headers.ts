@@ -4,7 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import { splitAtBase } from '../../base/base-urls.ts';
 import { invalid } from '../../base/validation.ts';
 import type { Config } from '../../config/config.ts';
-import type { Call } from '../../gateway/index.ts';
+import type { Call, CallerKey } from '../../gateway/index.ts';
 import { credentialOf } from '../hooks/callers.ts';
 import { headerOf } from '../hooks/who-is-the-user.ts';
 
@@ -39,7 +39,7 @@ const HEADERS = [
   'x-title',
   'x-openrouter-title',
 ];
-/** Passed on only by a node that has neither keys nor a key for the call's upstream. */
+/** Headers that have the program's own key, or choose its account. */
 const CREDENTIALS = [
   'authorization',
   'api-key',
@@ -53,21 +53,24 @@ const END_USER = 'x-litellm-end-user-id';
 /** A segment of dots, or a character that a server may take for a separator or decode again. */
 const LEAVES_MODELS = /(?:^|\/)[. ]+(?:\/|$)|[%\\?#;\p{Cc}]/u;
 
-/** Whether the upstream gets the program's own key. `hasKey`: the node has one for it. */
-export function passesKey({ grant }: FastifyRequest, hasKey: boolean): boolean {
-  return grant.via === 'open' && !hasKey;
+export function callerKeyOf(
+  { grant }: FastifyRequest,
+  { hasKey, isNamed }: { readonly hasKey: boolean; readonly isNamed: boolean },
+): CallerKey {
+  if (grant.via !== 'open' || hasKey) return 'unused';
+  return isNamed ? 'passed' : 'withheld';
 }
 
 export function passedParts(
   request: FastifyRequest,
   { upstream }: Config,
-  { hasKey }: { readonly hasKey: boolean },
+  callerKey: CallerKey,
 ): Pick<Call, 'headers' | 'query'> {
   const isOpen = request.grant.via === 'open';
   const credential = isOpen ? '' : credentialOf(request);
   // Some programs repeat their key in other places.
   const isHarmless = (text: string): boolean => credential === '' || !text.includes(credential);
-  const own = passesKey(request, hasKey) ? CREDENTIALS : [];
+  const own = callerKey === 'passed' ? CREDENTIALS : [];
   const headers: Record<string, string> = {};
   const ofProvider = Object.keys(request.headers).filter(
     (name) => OF_PROVIDER.test(name) && !OF_ACCOUNT.test(name),

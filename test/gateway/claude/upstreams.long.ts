@@ -75,3 +75,18 @@ test('a connection that fails names the settings of its upstream', async () => {
   assert.equal(status, 502);
   assert.match(text, /--anthropic or FASTPACA_ANTHROPIC_URL/);
 });
+
+test("a caller's key for Anthropic's API reaches only a server that is named for that API", async (t) => {
+  const { openai } = await startUpstreams(t);
+  const upstream = { FASTPACA_UPSTREAM_URL: `${openai.origin}/v1` };
+  const { node } = await startNode(undefined, upstream);
+  for (const path of ['/apps/shop/v1/messages', '/messages', '/messages/count_tokens']) {
+    openai.next.push((seen) => json(seen, { error: { message: 'No key' } }, 401));
+    const { status, text } = await ask(`${node.url}/v1${path}`);
+    assert.deepEqual([status, /FASTPACA_ANTHROPIC_URL/.test(text)], [401, true], text);
+  }
+  assert.doesNotMatch(JSON.stringify(openai.seen.map(({ headers }) => headers)), /of-the-caller/);
+  await node.restart('SIGTERM', { FASTPACA_ANTHROPIC_URL: upstream.FASTPACA_UPSTREAM_URL });
+  await ask(`${node.url}/v1/messages`);
+  assert.equal(openai.seen.at(-1)?.headers['x-api-key'], 'of-the-caller');
+});
