@@ -1,9 +1,10 @@
 # Fastpaca Context Store: the sources and Node, on Debian slim; runs as uid 10001 with a read-only root and one volume.
 #
 #   docker build -t fastpaca .
-#   docker run -p 4000:4000 -v fastpaca:/data fastpaca            # a complete single node
-#   docker run --rm -v fastpaca:/data fastpaca --check            # validates the configuration and ends
-#   docker exec CONTAINER fastpaca ls                             # the command line, on this node
+#   export FASTPACA_API_KEY=$(openssl rand -hex 24)
+#   docker run -e FASTPACA_API_KEY -p 4000:4000 -v fastpaca:/data fastpaca    # a complete single node
+#   docker run -e FASTPACA_API_KEY --rm -v fastpaca:/data fastpaca --check    # validates the configuration and ends
+#   docker exec CONTAINER fastpaca ls                                         # the command line, on this node
 #
 # To pin the bases by digest as well: --build-arg NODE_IMAGE=node@sha256:… --build-arg BASE_IMAGE=debian@sha256:…
 ARG NODE_IMAGE
@@ -62,6 +63,8 @@ COPY --from=build /app /app
 COPY deploy/fastpaca-off-site /usr/local/bin/
 WORKDIR /app
 ENV NODE_ENV=production NODE_COMPILE_CACHE=/app/.compile-cache FASTPACA_RAFT_DATA_DIR=/data
+# A published port does not reach loopback. So a container needs credentials, or FASTPACA_OPEN.
+ENV FASTPACA_HOST=0.0.0.0
 # Large imports need temporary files, and the root may be read-only.
 ENV TMPDIR=/data
 VOLUME /data

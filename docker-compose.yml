@@ -3,8 +3,8 @@
 #   docker compose up --build --wait
 #   curl localhost:4000/health/ready      # the nodes: 4000, 4001, 4002; Prometheus: 9090
 #
-# The API is open. deploy/compose/access.yml adds keys and an audit trail, deploy/compose/backup.yml nightly backups,
-# deploy/compose/apps.yml the settings of applications.
+# Programs on this machine need no key. deploy/compose/access.yml adds keys and an audit trail,
+# deploy/compose/backup.yml nightly backups, deploy/compose/apps.yml the settings of applications.
 #
 # For the gateway and summaries, set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL in your shell or in .env. With the key
 # of either, the nodes refuse an open API: add deploy/compose/access.yml, and give a key the right generate.
@@ -31,11 +31,12 @@ x-node: &node
 x-environment: &environment
   FASTPACA_CLUSTER_SEED: fastpaca-1:4000,fastpaca-2:4000,fastpaca-3:4000
   FASTPACA_CLUSTER_SIZE: "3"
-  # For this private network only.
-  FASTPACA_CLUSTER_SECRET: ${FASTPACA_CLUSTER_SECRET:-compose-peers-only}
+  # The ports below are published on 127.0.0.1 only.
+  FASTPACA_OPEN: "true"
   FASTPACA_ARCHIVER_ENABLED: "true"
-  DATABASE_URL: postgres://fastpaca:fastpaca@postgres:5432/fastpaca
+  DATABASE_URL: postgres://fastpaca:${POSTGRES_PASSWORD:-fastpaca}@postgres:5432/fastpaca
   # Without a value, Compose passes a variable on only if it is set.
+  FASTPACA_CLUSTER_SECRET:
   FASTPACA_UPSTREAM_URL:
   FASTPACA_UPSTREAM_KEY:
   FASTPACA_ANTHROPIC_URL:
@@ -82,7 +83,7 @@ services:
     restart: unless-stopped
     environment:
       POSTGRES_USER: fastpaca
-      POSTGRES_PASSWORD: fastpaca
+      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:-fastpaca}
       POSTGRES_DB: fastpaca
     healthcheck:
       test: ["CMD", "pg_isready", "--username=fastpaca", "--dbname=fastpaca"]

@@ -35,7 +35,8 @@ auth:
     # Key set of the issuer: its URL, or the name of a Secret with the key jwks.json.
     jwksUrl: ""
     jwksSecret: ""
-    # Comma-separated values, one of which the claims iss and aud must have. Empty: any.
+    # Comma-separated values, one of which the claims iss and aud must have. Empty: any. A key set needs an audience,
+    # or "*".
     issuer: ""
     audience: ""
     # What every JWT may do, with claims in braces, such as "{sub}/*", "{org_id}" and "read,write".
@@ -197,7 +198,7 @@ networkPolicy:
     rules: []
 
 metrics:
-  # Bearer token of GET /metrics. Empty: no authentication.
+  # Bearer token of GET /metrics. Empty: anyone can scrape, but gets no series of tenants, applications and conversations.
   token: ""
   # These need the Prometheus Operator.
   serviceMonitor:

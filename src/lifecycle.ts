@@ -7,12 +7,12 @@ import { checkCommand, readArguments, restoreCommand, trialCommand, type Command
 import { createTerminalLogger, localUrl } from './telemetry/terminal-log.ts';
 import { loadEnvironment, placedMessage, type Environment } from './config/environment.ts';
 import type { Settings } from './config/setting-options.ts';
-import { ConfigError, isOpen, loadConfig } from './config/config.ts';
+import { ConfigError, loadConfig } from './config/config.ts';
 import type { Config } from './config/config.ts';
 import { MODEL_ANSWERS_MS } from './base/constants.ts';
 import { messageOf, StartError } from './base/errors.ts';
 import { createLogger } from './telemetry/log.ts';
-import type { Logger, NodeLogger } from './telemetry/log.ts';
+import type { NodeLogger } from './telemetry/log.ts';
 import type { Node as RunningNode } from './node.ts';
 
 /** After this time, a stop fails and the process exits. */
@@ -82,20 +82,11 @@ async function start(environment: Environment, pretty: boolean): Promise<void> {
   for (const reason of environment.warnings) logger.warn({ type: 'setting_overridden', reason }, 'setting without effect');
   // OpenTelemetry's SDK reads its settings from there.
   Object.assign(process.env, config.traces.variables);
-  warnIfOpen(config, logger, process.env['NODE_ENV'] === 'production');
   const runner = new Runner(config, logger);
   process.on('SIGTERM', () => runner.stop('SIGTERM'));
   process.on('SIGINT', () => runner.stop('SIGINT'));
   // Without TLS, SIGHUP ends the process as usual.
   if (config.tls !== null) process.on('SIGHUP', () => runner.reloadTls());
-}
-
-/** An error in production, so that every log level shows it. */
-function warnIfOpen(config: Config, logger: Logger, isProduction: boolean): void {
-  if (!isOpen(config)) return;
-  const fields = { type: 'no_api_key', host: config.host, port: config.port };
-  if (isProduction) logger.error(fields, 'FASTPACA_API_KEY is not set in production: anyone who can reach this port can read, change and delete every conversation');
-  else logger.warn(fields, 'FASTPACA_API_KEY is not set: the API is open');
 }
 
 /** Runs one node at a time in this process. */

@@ -11,7 +11,7 @@ scrape_configs:
       - targets: [fastpaca-1.internal:4000, fastpaca-2.internal:4000, fastpaca-3.internal:4000]
         # With several clusters, list each one with a name of its own:
         # labels: {cluster: production}
-    # With FASTPACA_METRICS_TOKEN:
+    # With FASTPACA_METRICS_TOKEN, which nodes with keys need for the series of tenants and applications:
     # authorization: {credentials_file: /etc/prometheus/fastpaca-metrics-token}
     # With TLS:
     # scheme: https

@@ -1,4 +1,4 @@
-# All features: archive, summaries, backups, TLS, monitoring, rotated and named keys, JWTs, tenants, audit, custom scheduling and resources.
+# All features: archive, summaries, backups, TLS, monitoring, named keys, JWTs, tenants, audit, custom scheduling and resources.
 image:
   repository: registry.example.com/context-store
   tag: 0.1.0@sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
@@ -6,8 +6,6 @@ image:
 replicas: 5
 foundingMembers: 3
 auth:
-  apiKey: the-new-key-of-clients,the-old-key-of-clients
-  clusterSecret: the-new-secret-of-nodes,the-old-secret-of-nodes
   keysSecret: fastpaca-named-keys
   jwt:
     jwksUrl: https://login.example.com/.well-known/jwks.json

@@ -3,6 +3,9 @@
 {{- /* The variables that are not secret, as a YAML map. */ -}}
 {{- define "fastpaca.accessVariables" -}}
 {{- $jwt := .Values.auth.jwt | default dict }}
+{{- if and (include "fastpaca.isOpen" .) (not (include "fastpaca.needsClientCertificate" .)) (not (hasKey (.Values.config | default dict) "FASTPACA_OPEN")) }}
+FASTPACA_OPEN: "true"
+{{- end }}
 {{- if .Values.auth.keysSecret }}
 FASTPACA_KEYS_FILE: /keys/keys.json
 {{- end }}
@@ -77,6 +80,7 @@ FASTPACA_EMBEDDING_PASSAGE_PREFIX: {{ . | quote }}
 {{- $config := .Values.config | default dict }}
 {{- if and $jwt.jwksUrl $jwt.jwksSecret }}{{ fail "give auth.jwt.jwksUrl or auth.jwt.jwksSecret, not both" }}{{ end }}
 {{- if and (or $jwt.issuer $jwt.audience $jwt.contexts $jwt.tenant $jwt.rights) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.contexts, tenant, rights, issuer and audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
+{{- if and (or $jwt.jwksUrl $jwt.jwksSecret) (not (or $jwt.audience $config.FASTPACA_JWT_AUDIENCE .Values.configSecrets)) }}{{ fail "set auth.jwt.audience to the claim aud of your tokens, or to \"*\" to accept those of other applications too" }}{{ end }}
 {{- if and $jwt.existingSecret (hasKey $config "FASTPACA_JWT_SECRET") }}{{ fail "give auth.jwt.existingSecret or config.FASTPACA_JWT_SECRET, not both" }}{{ end }}
 {{- /* Secrets of configSecrets may have a URL, or keys. */}}
 {{- range $name := list "upstream" "anthropic" "embedding" }}

@@ -97,9 +97,9 @@ export function grantOf(jwt: JWTVerifyResult, mapping: Mapping): Grant {
   if (tenantName !== undefined && (typeof tenantName !== 'string' || !isTenantName(tenantName))) {
     throw new Error(`tenant must be ${TENANT_NAMES}`);
   }
-  if ((tenant ?? claims['contexts'] ?? mapping.contexts) === null && isForPerson(jwt)) {
+  if ((tenant ?? claims['contexts'] ?? mapping.contexts) === null) {
     throw new Error(
-      'it was issued to a person, and nothing limits it. Set FASTPACA_JWT_CONTEXTS to {sub}/* to give each user their own contexts, or to * to give every user all',
+      'it has neither contexts nor a tenant, so nothing limits it. Set FASTPACA_JWT_CONTEXTS to {sub}/* to give each user their own contexts, or to * to give every JWT all',
     );
   }
   const words = wordsOf(mapping.rights, claims);

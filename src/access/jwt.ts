@@ -53,8 +53,9 @@ export function jwtWarnings(jwt: Config['jwt']): string[] {
   if (jwt === null) return [];
   const { secrets, issuers, audiences, contexts, tenant, rights } = jwt;
   const warnings = [];
-  if (audiences === null) {
-    warnings.push('FASTPACA_JWT_AUDIENCE is not set: tokens for other applications are accepted');
+  if (contexts === null && tenant === null) {
+    const refused = 'a JWT without the claim contexts or tenant is refused';
+    warnings.push(`FASTPACA_JWT_CONTEXTS is not set: ${refused}`);
   }
   for (const [name, values] of Object.entries({ ISSUER: issuers, AUDIENCE: audiences })) {
     const joined = values?.find((value) => /^[^,]*[\s;][^,]*$/.test(value));
@@ -69,7 +70,7 @@ export function jwtWarnings(jwt: Config['jwt']): string[] {
     warnings.push('FASTPACA_JWT_RIGHTS is not set: a token has only the rights in its scope');
   }
   const limits = `${contexts ?? ''}${tenant ?? ''}`;
-  if ((rights ?? contexts ?? tenant) !== null && contexts !== '*' && !limits.includes('{')) {
+  if ((contexts ?? tenant) !== null && contexts !== '*' && !limits.includes('{')) {
     const names = 'FASTPACA_JWT_CONTEXTS and FASTPACA_JWT_TENANT';
     warnings.push(`${names} have no claim in braces: JWTs share their contexts`);
   }

@@ -1,10 +1,12 @@
 /** `--check`: finds the problems that would prevent a start, as many as possible at once. */
 import { connectionWarnings } from '../../archiver/index.ts';
 import { auditProblem, Authenticator, jwtWarnings } from '../access/index.ts';
+import { storedPeers } from '../cluster/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
 import { Apps } from '../config/apps.ts';
-import { ConfigError, isOpen, loadConfig } from '../config/config.ts';
+import { ConfigError, loadConfig } from '../config/config.ts';
+import { checkExposure, describeExposure } from '../config/exposure.ts';
 import { embeddingName, endpointsOf, upstreamName } from '../config/upstream-settings.ts';
 import { readPricesFile } from '../config/prices-file.ts';
 import type { Config } from '../config/config.ts';
@@ -27,15 +29,20 @@ export async function checkStart(environment: Environment): Promise<Findings> {
   await checkKeys(config, problems);
   await Apps.open(config).catch((error: unknown) => problems.push(messageOf(error)));
   await readPricesFile(config.pricesFile).catch((error: unknown) => problems.push(messageOf(error)));
-  await checkDirectory(config, problems, notes);
+  const peers = await checkDirectory(config, problems, notes);
+  try {
+    checkExposure(config, peers);
+    notes.push(`access: ${describeExposure(config)}`);
+  } catch (error) {
+    problems.push(messageOf(error));
+  }
   checkAudit(config, problems, notes);
   for (const { type, message } of config.archiver === null ? [] : connectionWarnings(config.archiver)) {
     (type === 'archive_unusable' ? problems : notes).push(message);
   }
   for (const endpoint of endpointsOf(config.upstream)) notes.push(`the upstream is ${upstreamName(endpoint)}; it was not called`);
   if (config.embedding !== null) notes.push(`the embedding model is ${embeddingName(config.embedding)}; it was not called`);
-  if (isOpen(config)) notes.push('FASTPACA_API_KEY is not set: the API is open');
-  if (config.clusterSeeds.length > 0 && config.clusterSecrets.length === 0) notes.push('FASTPACA_CLUSTER_SECRET is not set: any node can be a founding member of the cluster, and none can join later');
+  if (config.clusterSeeds.length > 0 && config.clusterSecrets.length === 0) notes.push('FASTPACA_CLUSTER_SECRET is not set: the nodes at the seeds found the cluster, and none can join later');
   return { problems, notes };
 }
 
@@ -84,16 +91,19 @@ async function checkTls({ tls, advertise, clusterSeeds }: Config, problems: stri
   }
 }
 
-async function checkDirectory({ dataDir, nodeName }: Pick<Config, 'dataDir' | 'nodeName'>, problems: string[], notes: string[]): Promise<void> {
+/** Resolves to the addresses of the other members, as far as they can be read. */
+async function checkDirectory({ dataDir, nodeName }: Pick<Config, 'dataDir' | 'nodeName'>, problems: string[], notes: string[]): Promise<string[]> {
   try {
     const found = await OfflineStore.open(dataDir);
     if (found === 'in_use') notes.push(`${dataDir} is in use by a running node and was not checked`);
     if (found === 'new') notes.push(`${dataDir} is new: the node will start empty`);
-    if (typeof found === 'string') return;
+    if (typeof found === 'string') return [];
     await found.close();
     checkStoredName(found, nodeName);
+    return storedPeers(found);
   } catch (error) {
     if (error instanceof IdentityError) problems.push(error.message);
     else problems.push(`FASTPACA_RAFT_DATA_DIR: ${messageOf(error)}`);
+    return [];
   }
 }

@@ -2,6 +2,7 @@
 import { loadEnvironment, placedMessage } from '../config/environment.ts';
 import { optionOf, type Settings } from '../config/setting-options.ts';
 import { ConfigError, loadConfig, type Config } from '../config/config.ts';
+import { checkExposure } from '../config/exposure.ts';
 
 /** Set for each node by src/admin/local-cluster.ts. */
 const PER_NODE = [
@@ -41,6 +42,7 @@ export function loadSharedSettings(settings: Settings, dotenv: boolean): Config 
   if (!process.env['FASTPACA_HOST']?.trim()) process.env['FASTPACA_HOST'] = '127.0.0.1';
   try {
     const config = loadConfig(process.env);
+    checkExposure(config);
     if (config.tls === null) return config;
   } catch (error) {
     throw error instanceof ConfigError ? new Error(placedMessage(environment, error)) : error;

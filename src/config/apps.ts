@@ -9,7 +9,8 @@ import {
   type AppEntries,
   type AppSettings,
 } from './apps-file.ts';
-import { isLoopback, isOpen, VARIABLES, type Config } from './config.ts';
+import { isOpen, VARIABLES, type Config } from './config.ts';
+import { isLoopback } from './hosts.ts';
 import { RELOAD_MS, Source } from './sources.ts';
 import { UPSTREAM_KEY, UPSTREAM_SETTINGS } from './upstream-settings.ts';
 

@@ -7,6 +7,8 @@ import { ArchiveSetupError, parseDatabase, postgresVariables, type ArchiveOption
 import { remoteProblem } from '../base/local-paths.ts';
 import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
+import { exposureOf } from './exposure.ts';
+import { isLoopback } from './hosts.ts';
 import { readTraceSettings } from './trace-settings.ts';
 import { headerListProblem } from './upstream-headers.ts';
 import { EMBEDDING_SETTINGS, endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withoutCallPath, withV1, type EmbeddingSettings, type Endpoint } from './upstream-settings.ts';
@@ -56,7 +58,7 @@ export interface Variable {
 /** Every variable, in the order of fastpaca.example.env. */
 export const VARIABLES = {
   FASTPACA_NODE_NAME: { defaultText: '', meaning: 'Name of this node, stored in its data directory and permanent. Unset: a random name.' },
-  FASTPACA_HOST: { defaultText: '0.0.0.0', meaning: 'Address to listen on.' },
+  FASTPACA_HOST: { defaultText: '', meaning: 'Address to listen on. Unset: 0.0.0.0 with credentials or FASTPACA_OPEN, else 127.0.0.1 and ::1.' },
   PORT: { defaultText: '4000', meaning: 'Port for clients and peers.' },
   FASTPACA_ADVERTISE: { defaultText: '', meaning: 'host:port at which peers reach this node. Unset: the listening address. With 0.0.0.0, the local address in the network of the seeds.' },
   FASTPACA_ZONE: { defaultText: '', meaning: 'Failure domain: an availability zone, or the machine that several nodes share. Replicas are spread over zones. Unset: the node is its own zone.' },
@@ -64,21 +66,22 @@ export const VARIABLES = {
   FASTPACA_CLUSTER_SEED: { defaultText: '', meaning: 'Comma-separated host:port of nodes of the cluster. Unset: a single-node cluster.' },
   FASTPACA_CLUSTER_SIZE: { defaultText: '', meaning: 'Number of founding members. Unset: 1 without seeds, else the larger of 3 and the number of seeds.' },
   FASTPACA_CLUSTER_FOUNDER: { defaultText: '', meaning: 'With a cluster size of 1: the name of the node that founds the cluster. Other nodes with the same settings only join.' },
-  FASTPACA_CLUSTER_SECRET: { defaultText: '', meaning: 'Comma-separated cluster secrets, 16 characters or more each. Nodes connect if they share one. Unset: the founding members generate a key, and no node can join later.', isSecret: true, refuseEmpty: true },
-  FASTPACA_API_KEY: { defaultText: '', meaning: 'Comma-separated API keys, 16 characters or more each; clients send Authorization: Bearer KEY. Each has all rights. Without keys and JWT settings, the API is open.', isSecret: true, refuseEmpty: true },
+  FASTPACA_CLUSTER_SECRET: { defaultText: '', meaning: 'Comma-separated cluster secrets, 16 characters or more each. Nodes connect if they share one. Unset: the nodes at the seeds found the cluster and generate a key, and no node can join later.', isSecret: true, refuseEmpty: true },
+  FASTPACA_API_KEY: { defaultText: '', meaning: 'Comma-separated API keys, 16 characters or more each; clients send Authorization: Bearer KEY. Each has all rights. Without credentials, a node serves only its own machine.', isSecret: true, refuseEmpty: true },
+  FASTPACA_OPEN: { defaultText: 'false', meaning: 'Serve other machines and proxies without credentials. Anyone who reaches the node can then read and erase all conversations.' },
   FASTPACA_KEYS_FILE: { defaultText: '', meaning: 'JSON file of named keys with their rights. It is read again when it changes.', refuseEmpty: true },
   FASTPACA_JWT_SECRET: { defaultText: '', meaning: 'Comma-separated secrets, 16 characters or more each, that verify JWTs with HMAC.', isSecret: true, refuseEmpty: true },
   FASTPACA_JWT_JWKS: { defaultText: '', meaning: 'File or URL of the JSON Web Key Set that verifies JWTs with RSA, EC or Ed25519.', refuseEmpty: true },
   FASTPACA_JWT_ISSUER: { defaultText: '', meaning: 'Comma-separated accepted values of the claim iss of a JWT. Unset: any.' },
-  FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Comma-separated accepted values of the claim aud of a JWT. If it has no aud, client_id or azp is checked. Unset: any.' },
-  FASTPACA_JWT_CONTEXTS: { defaultText: '', meaning: 'Comma-separated contexts of every JWT, with claims in braces: {sub}/* gives each user their own, * gives all. Unset: its claim contexts.', refuseEmpty: true },
+  FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Comma-separated accepted values of the claim aud of a JWT. If it has no aud, client_id or azp is checked. * is any. Required with FASTPACA_JWT_JWKS.' },
+  FASTPACA_JWT_CONTEXTS: { defaultText: '', meaning: 'Comma-separated contexts of every JWT, with claims in braces: {sub}/* gives each user their own, * gives all. Unset: its claim contexts, which a JWT without a tenant must have.', refuseEmpty: true },
   FASTPACA_JWT_TENANT: { defaultText: '', meaning: 'Tenant of every JWT: a name, or a claim such as {org_id}. Unset: its claim tenant.', refuseEmpty: true },
   FASTPACA_JWT_USER: { defaultText: '', meaning: "Claim that gives a person's user_id, such as {email}. Unset: {sub}.", refuseEmpty: true },
   FASTPACA_JWT_RIGHTS: { defaultText: '', meaning: 'Rights of every JWT, such as read,write, or a claim such as {scp}. Unset: its claim scope.', refuseEmpty: true },
   FASTPACA_TENANT_LIMITS: { defaultText: '', meaning: 'Limits for every tenant, with overrides for named tenants: requests=6000,bytes=100000000,contexts=10000,streams=50,acme.streams=200.' },
   FASTPACA_AUDIT: { defaultText: 'off', meaning: 'Destination of the audit trail: off, stdout, a path, or file for audit.jsonl in the data directory.' },
   FASTPACA_AUDIT_READS: { defaultText: 'operators', meaning: 'Reads to audit: operators (reads by operators, and all streams), all, or off. Exports and refusals are always audited.' },
-  FASTPACA_METRICS_TOKEN: { defaultText: '', meaning: 'Bearer token for GET /metrics, 16 characters or more. Unset: no authentication.', isSecret: true, refuseEmpty: true },
+  FASTPACA_METRICS_TOKEN: { defaultText: '', meaning: 'Bearer token for GET /metrics, 16 characters or more. Unset: anyone can scrape, but a node with keys omits the series of tenants, applications and conversations.', isSecret: true, refuseEmpty: true },
   FASTPACA_LOG_LEVEL: { defaultText: 'info', meaning: 'trace, debug, info, warn, error or silent.' },
   FASTPACA_STREAM_MAX_CONNECTIONS: { defaultText: '', meaning: 'Maximum number of open streams. Unset: as many as open files and memory allow.' },
   FASTPACA_TOKEN_ESTIMATOR: { defaultText: 'tiktoken:gpt-4o', meaning: 'Tokenizer for contexts without a model, as tiktoken:MODEL.' },
@@ -118,7 +121,7 @@ export const VARIABLES = {
   FASTPACA_COMPACTION_WEBHOOK_SECRET: { defaultText: '', meaning: 'Key that signs webhook calls, 16 characters or more. Required with the webhook.', isSecret: true, refuseEmpty: true },
   FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1, or echo for a built-in stand-in. It writes summaries and answers the gateway. Without it and FASTPACA_ANTHROPIC_URL, the node calls no model.", isSecret: true },
   FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of FASTPACA_UPSTREAM_URL. With it, a node without authentication starts only on loopback.', isSecret: true, refuseEmpty: true },
-  FASTPACA_ANTHROPIC_URL: { defaultText: '', meaning: "Base URL of a model server for Anthropic's Messages API, such as https://api.anthropic.com, or echo. Unset: FASTPACA_UPSTREAM_URL gets these calls too.", isSecret: true },
+  FASTPACA_ANTHROPIC_URL: { defaultText: '', meaning: "Base URL of a model server for Anthropic's Messages API, such as https://api.anthropic.com, or echo. Unset: FASTPACA_UPSTREAM_URL gets these calls, without the caller's key.", isSecret: true },
   FASTPACA_ANTHROPIC_KEY: { defaultText: '', meaning: 'Key of FASTPACA_ANTHROPIC_URL. With it, a node without authentication starts only on loopback.', isSecret: true, refuseEmpty: true },
   FASTPACA_UPSTREAM_HEADERS: { defaultText: '', meaning: 'Comma-separated names of further request headers that the gateway passes on to the upstream. Headers of credentials and of the connection are refused.' },
   FASTPACA_UPSTREAM_TIMEOUT_MS: { defaultText: '600000', meaning: 'Longest silence of the upstream. A call of the gateway may last six times as long.' },
@@ -138,7 +141,21 @@ type VariableName = keyof typeof VARIABLES;
 export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
   refuseUnknown(env);
   const from = new Reader(env);
-  const host = from.matching('FASTPACA_HOST', /^[A-Za-z0-9_.:-]+$/, 'an IP address or host name');
+  const givenHost = from.optional('FASTPACA_HOST', /^[A-Za-z0-9_.:-]+$/, 'an IP address or host name');
+  const access = {
+    apiKeys: Object.freeze(from.secrets('FASTPACA_API_KEY')),
+    keysFile: from.place('FASTPACA_KEYS_FILE'),
+    /** null: JWTs are refused. */
+    jwt: jwtConfig(from),
+    /** null: plain TCP. */
+    tls: tlsConfig(from),
+    open: from.boolean('FASTPACA_OPEN'),
+  };
+  const exposure = exposureOf(access);
+  if (access.open && exposure === 'credentials') {
+    throw new ConfigError('FASTPACA_OPEN', 'FASTPACA_OPEN is true, but keys, JWTs or client certificates are set up too. To require them, set FASTPACA_OPEN=false.');
+  }
+  const host = givenHost ?? (exposure === 'loopback' ? '127.0.0.1' : '0.0.0.0');
   const clusterSeeds = from.list('FASTPACA_CLUSTER_SEED', isAddress, 'a comma-separated list of host:port');
   const diskSoftFreeBytes = from.integer('FASTPACA_DISK_SOFT_FREE_BYTES', 0);
   const diskHardFreeBytes = from.integer('FASTPACA_DISK_HARD_FREE_BYTES', 0);
@@ -156,6 +173,8 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     /** null: random. */
     nodeName: from.optional('FASTPACA_NODE_NAME', NODE_NAME, 'a name of 1 to 64 letters, digits, ".", "_" or "-", starting with a letter or digit'),
     host,
+    /** The node listens on ::1 too, where `localhost` leads first on many machines. */
+    hasBothLoopbacks: givenHost === null && exposure === 'loopback',
     port: from.integer('PORT', 1, 65_535),
     /** host:port; null: derived from the listening address. */
     advertise: from.optional('FASTPACA_ADVERTISE', ADDRESS, 'host:port'),
@@ -166,20 +185,15 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     clusterFounder: from.optional('FASTPACA_CLUSTER_FOUNDER', NODE_NAME, 'the name of a node'),
     /** Empty: the cluster generates a key. */
     clusterSecrets: Object.freeze(from.secrets('FASTPACA_CLUSTER_SECRET')),
-    apiKeys: Object.freeze(from.secrets('FASTPACA_API_KEY')),
-    keysFile: from.place('FASTPACA_KEYS_FILE'),
+    ...access,
     appsFile,
     // The file names the variables that have the keys of its upstreams.
     ...(appsFile !== null && { variable: (name: string) => (Object.hasOwn(env, name) ? env[name] : undefined) }),
     pricesFile: from.place('FASTPACA_PRICES_FILE'),
-    /** null: JWTs are refused. */
-    jwt: jwtConfig(from),
     tenantLimits: from.parsed('FASTPACA_TENANT_LIMITS', parseTenantLimits, TENANT_LIMITS_ALLOWED),
     audit: from.parsed('FASTPACA_AUDIT', (text) => parseAuditTarget(text, dataDir), AUDIT_ALLOWED),
     auditReads: from.oneOf('FASTPACA_AUDIT_READS', ['operators', 'all', 'off']),
     metricsToken: from.secrets('FASTPACA_METRICS_TOKEN', 1)[0] ?? null,
-    /** null: plain TCP. */
-    tls: tlsConfig(from),
     logLevel: from.oneOf('FASTPACA_LOG_LEVEL', ['trace', 'debug', 'info', 'warn', 'error', 'silent']),
     /** Its tokenizer counts for contexts without a model. */
     tokenModel: tokenModel(from),
@@ -225,10 +239,6 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     throw new ConfigError('FASTPACA_API_KEY', message, key);
   }
   return config;
-}
-
-export function isLoopback(host: string): boolean {
-  return /^(127(\.\d+){1,3}|::1|localhost)$/.test(host);
 }
 
 /** Whether the API asks for no credential. */
@@ -285,7 +295,12 @@ function jwtConfig(from: Reader) {
   }
   if (secrets.length > 0 || jwks !== null) {
     from.refuseEmpty('FASTPACA_JWT_AUDIENCE');
-    return Object.freeze({ secrets, jwks, issuers, audiences, ...mapping });
+    if (jwks !== null && audiences === null) {
+      const message = "FASTPACA_JWT_AUDIENCE must be set where FASTPACA_JWT_JWKS is, or tokens for other applications would pass. Set it to the claim aud of your tokens, or accept all with FASTPACA_JWT_AUDIENCE='*'.";
+      throw new ConfigError('FASTPACA_JWT_AUDIENCE', message, 'FASTPACA_JWT_JWKS');
+    }
+    const isAnyAudience = from.given('FASTPACA_JWT_AUDIENCE') === '*';
+    return Object.freeze({ secrets, jwks, issuers, audiences: isAnyAudience ? null : audiences, ...mapping });
   }
   const needless = (['ISSUER', 'AUDIENCE', 'CONTEXTS', 'TENANT', 'USER', 'RIGHTS'] as const).find((name) => from.given(`FASTPACA_JWT_${name}`) !== null);
   if (needless !== undefined) throw missing('FASTPACA_JWT_JWKS', `FASTPACA_JWT_${needless}`);

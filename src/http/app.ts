@@ -8,7 +8,7 @@ import type { NodeTls } from '../transport/index.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
 import type { OtlpTraces, RequestSpan } from '../telemetry/tracing.ts';
 import { mountAccessRoutes } from './routes/access-routes.ts';
-import { checking, checkToken, PageGuard, requireCertificates } from './hooks/guards.ts';
+import { checking, PageGuard, refuseForwarded, requireCertificates } from './hooks/guards.ts';
 import { limitRate, MinuteCounter } from './hooks/rate-limit.ts';
 import { mountArchiveRoutes } from './routes/archive-routes.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
@@ -43,6 +43,8 @@ import { mountRecallRoutes } from './routes/recall-routes.ts';
 import { limitTenants } from './hooks/tenant-limits.ts';
 import { mendSurrogates } from './hooks/well-formed.ts';
 import { shareTime } from './hooks/tenant-shares.ts';
+import { scrape } from './scrape.ts';
+import { exposureOf } from '../config/exposure.ts';
 import { mountUpstreamRoutes } from './routes/upstream-routes.ts';
 import { mountWindowRoutes } from './routes/window-routes.ts';
 import { routedUrl } from './upstream-calls.ts';
@@ -79,6 +81,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
   const app = createApp(deps);
   acceptOnlyJson(app);
   if (deps.tls != null) requireCertificates(app, deps.tls);
+  if (exposureOf(config) === 'loopback') refuseForwarded(app);
   await mountOpenApi(app);
   // Answers preflights, which carry no key, before the hooks that check keys.
   await allowOrigins(app, deps);
@@ -92,8 +95,7 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
   });
   const pages = new PageGuard(config);
   app.register(async (api) => mountApi(api, deps, pages));
-  const checkMetrics = (request: FastifyRequest): void => (config.metricsToken === null ? pages.check(request) : checkToken(request, config.metricsToken));
-  app.register(async (node) => mountNodeRoutes(node.withTypeProvider<SchemaTypes>(), deps, checkMetrics));
+  app.register(async (node) => mountNodeRoutes(node.withTypeProvider<SchemaTypes>(), deps, (request) => scrape(request, deps, pages)));
   mountConsole(app);
   await app.ready();
   return app;

@@ -19,24 +19,39 @@ const WAITING_MAX = 512;
 /** A waiting connection is read this far. */
 const READ_AHEAD_BYTES = 256 * 1024;
 
+/** Errors of listening on ::1 where IPv6 is turned off. */
+const NO_IPV6 = ['EADDRNOTAVAIL', 'EAFNOSUPPORT'];
+
+interface Address {
+  readonly host: string;
+  readonly port: number;
+  /** Listens on ::1 too, if the machine has it. */
+  readonly hasBothLoopbacks?: boolean;
+}
+
 export class Listener {
   private readonly sockets: Server[] = [];
+  private readonly hosts: string[] = [];
   /** Each with the function that ends its wait. */
   private readonly waiting = new Map<Socket, () => void>();
   private server: Server | null = null;
   private port: number | null = null;
 
   /** Gives `app` the waiting connections and all new ones. Resolves to the port. Rejects when the address is in use or cannot be bound. */
-  async serve(app: FastifyInstance, address: { readonly host: string; readonly port: number }): Promise<number> {
-    this.port ??= await probePort(address);
-    const shared = { host: address.host, port: this.port, reusePort: SOCKETS > 1 };
+  async serve(app: FastifyInstance, { host, port, hasBothLoopbacks }: Address): Promise<number> {
+    if (this.port === null) {
+      this.port = await probePort({ host, port });
+      this.hosts.push(host);
+      if (hasBothLoopbacks === true && (await hasIpv6Loopback(this.port))) this.hosts.push('::1');
+    }
     await app.ready();
     this.server = app.server;
     for (const [connection, endWait] of this.waiting) {
       endWait();
       if (!connection.destroyed) this.accept(connection);
     }
-    while (this.sockets.length < SOCKETS) {
+    while (this.sockets.length < Math.max(SOCKETS, this.hosts.length)) {
+      const shared = { host: this.hosts[this.sockets.length % this.hosts.length], port: this.port, reusePort: SOCKETS > 1 };
       const socket = createServer({ allowHalfOpen: true, noDelay: true, pauseOnConnect: true }, (connection) => this.accept(connection));
       this.sockets.push(socket);
       await once(socket.listen(shared), 'listening');
@@ -73,6 +88,17 @@ export class Listener {
       forget();
       endReading();
     });
+  }
+}
+
+/** Rejects if another program has the port there, because it would get the calls for `localhost`. */
+async function hasIpv6Loopback(port: number): Promise<boolean> {
+  try {
+    await probePort({ host: '::1', port });
+    return true;
+  } catch (error) {
+    if (NO_IPV6.includes((error as NodeJS.ErrnoException).code ?? '')) return false;
+    throw error;
   }
 }
 

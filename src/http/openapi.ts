@@ -136,7 +136,7 @@ const SECURITY_SCHEMES = {
     type: 'http',
     scheme: 'bearer',
     description:
-      'A key, a JWT of your issuer, or a token of POST /v1/tokens, unless the API is open. If FASTPACA_TLS_CLIENT_AUTH is require, all calls but /health also need a certificate of FASTPACA_TLS_CA.',
+      'A key, a JWT of your issuer, or a token of POST /v1/tokens, unless the node has no credentials. If FASTPACA_TLS_CLIENT_AUTH is require, all calls but /health also need a certificate of FASTPACA_TLS_CA.',
   },
 };
 /** The configuration of a node decides whether it requires a key. */

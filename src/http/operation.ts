@@ -254,7 +254,7 @@ export interface HealthApi {
 /** Failures are thrown as ApiError. */
 interface ClusterApi {
   /** The answer of GET /v1/cluster. */
-  describe(): unknown;
+  describe(): object;
   /** The answer of GET /v1/cluster/history. */
   metrics(): Promise<unknown>;
   /** The answer of GET /v1/cluster/jobs. */

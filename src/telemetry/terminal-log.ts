@@ -1,13 +1,14 @@
 /** The log for a person at a terminal: the addresses of the node, then problems as plain lines. */
 import { resolve } from 'node:path';
-import { isLoopback, isOpen, type Config } from '../config/config.ts';
+import type { Config } from '../config/config.ts';
+import { describeExposure } from '../config/exposure.ts';
 import { embeddingName, endpointsOf } from '../config/upstream-settings.ts';
 import { PROGRAM_VERSION } from '../base/constants.ts';
 import { createLogger, type NodeLogger } from './log.ts';
 
 const LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'silent'];
 /** The greeting or standard error reports these. */
-const REPORTED = ['no_api_key', 'console', 'start_refused'];
+const REPORTED = ['console', 'start_refused'];
 const NO_UPSTREAM = 'none: the gateway needs --upstream URL, or --upstream echo for a trial';
 
 interface Line extends Record<string, unknown> {
@@ -60,7 +61,7 @@ function greeting(config: Config): string {
   Console  ${url}/console/
   API      ${url}/v1
   Data     ${resolve(config.dataDir)}
-  Access   ${accessOf(config)}
+  Access   ${describeExposure(config)}
 `;
 }
 
@@ -71,14 +72,6 @@ function recallRow({ embedding }: Config): string {
 
 function upstreamRow(summary: string): string {
   return `  Upstream ${summary}\n`;
-}
-
-function accessOf(config: Config): string {
-  const { host, tls, jwt } = config;
-  if (!isOpen(config)) return jwt === null ? 'with an API key' : 'with an API key or a JWT';
-  if (tls?.clientAuth === 'require') return 'with a client certificate';
-  if (isLoopback(host)) return 'this machine only, without an API key';
-  return 'open to your network: set FASTPACA_API_KEY or --host 127.0.0.1';
 }
 
 function plain({ level, time, message, err, type: _type, node: _node, ...fields }: Line): string {

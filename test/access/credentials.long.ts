@@ -13,7 +13,7 @@ import { serve } from '../support/http-server.ts';
 import { until } from '../support/processes.ts';
 import { LogDouble, startApp } from '../support/http-double.ts';
 import { folder, openApp, saved } from './app.ts';
-import { bearer, jwt, keyOf, OPERATOR, SECRET } from './setup.ts';
+import { ANY_JWT, bearer, jwt, keyOf, OPERATOR, SECRET } from './setup.ts';
 
 async function signer(alg: string, kid?: string) {
   const { publicKey, privateKey } = await generateKeyPair(alg);
@@ -103,7 +103,7 @@ test('a key that leaves a key set ends within a minute at a URL, and at once in 
   const clock = t.mock.method(performance, 'now', () => 0);
   for (const place of [path, 'https://id.example/keys']) {
     writeFileSync(path, JSON.stringify({ keys: [jwk] }));
-    const { keys, identify } = await openKeys(t, { FASTPACA_JWT_JWKS: place });
+    const { keys, identify } = await openKeys(t, { ...ANY_JWT, FASTPACA_JWT_JWKS: place });
     let isEnded = false;
     keys.watch(token, await identify(token), () => (isEnded = true));
     writeFileSync(path, '{"keys":[]}');
@@ -163,6 +163,7 @@ test('JWTs of every algorithm are verified, also by keys without a kid', async (
   const algorithms = ['RS256', 'PS384', 'ES256', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519'];
   const signers = await Promise.all(algorithms.map((alg) => signer(alg)));
   const { status } = await openApp(t, {
+    ...ANY_JWT,
     FASTPACA_JWT_JWKS: saved(JSON.stringify({ keys: signers.map(({ jwk }) => jwk) })),
     FASTPACA_JWT_SECRET: `another-secret-of-16,${SECRET}`,
   });
@@ -210,7 +211,7 @@ test('a key set at a URL is fetched for a new key, and survives its server', asy
     response.writeHead(keys === null ? 500 : 200).end(JSON.stringify({ keys }));
   });
   const url = `${issuer}/jwks`;
-  const { status } = await openApp(t, { FASTPACA_JWT_JWKS: url });
+  const { status } = await openApp(t, { ...ANY_JWT, FASTPACA_JWT_JWKS: url });
   assert.equal(await status(first.token), 503);
   keys = [first.jwk];
   assert.equal(await status(first.token), 200);
@@ -225,7 +226,7 @@ test('a key set at a URL is fetched for a new key, and survives its server', asy
 test('a new key in a file is accepted at once, also without a kid', async (t) => {
   const [first, second] = [await signer('ES256'), await signer('ES256')];
   const path = saved(JSON.stringify({ keys: [first.jwk] }));
-  const { status } = await openApp(t, { FASTPACA_JWT_JWKS: path });
+  const { status } = await openApp(t, { ...ANY_JWT, FASTPACA_JWT_JWKS: path });
   writeFileSync(path, JSON.stringify({ keys: [second.jwk] }, null, 1));
   assert.equal(await status(second.token), 200);
 });
@@ -314,6 +315,7 @@ test('a key set with a private or a shared key stops the start', async () => {
   const { jwk } = await signer('ES256');
   for (const secret of [await exportJWK(privateKey), { kty: 'oct', k: 'c2VjcmV0' }]) {
     const env = {
+      ...ANY_JWT,
       FASTPACA_JWT_JWKS: saved(JSON.stringify({ keys: [jwk, secret] })),
       FASTPACA_JWT_AUDIENCE: 'store',
     };

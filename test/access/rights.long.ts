@@ -35,6 +35,7 @@ const cluster = await GuardedCluster.start(
       FASTPACA_TENANT_LIMITS: 'share=100',
       FASTPACA_UPSTREAM_URL: (await startModel()).url,
       FASTPACA_JWT_SECRET: SECRET,
+      FASTPACA_JWT_AUDIENCE: '*',
       FASTPACA_JWT_JWKS: '{folder}/jwks.json',
     },
     files: { 'jwks.json': JSON.stringify({ keys: [await exportJWK(rsa.publicKey)] }) },

@@ -8,6 +8,8 @@ import { newDirectory } from '../storage/stores.ts';
 
 export const OPERATOR = 'the-key-of-the-operator';
 export const SECRET = 'the-secret-of-the-issuer-32-bytes';
+/** Settings that admit JWTs of any audience, to all contexts. */
+export const ANY_JWT = { FASTPACA_JWT_AUDIENCE: '*', FASTPACA_JWT_CONTEXTS: '*' };
 
 export interface KeyEntry {
   readonly rights: readonly string[];

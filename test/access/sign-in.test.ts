@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test, type TestContext } from 'node:test';
 import { jwtWarnings } from '../../src/access/index.ts';
+import { isForPerson } from '../../src/access/person-or-machine.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { startApp } from '../support/http-double.ts';
 import { openApp } from './app.ts';
@@ -53,10 +54,11 @@ for (const { provider, TENANT, ...row } of ROWS) {
     assert.match((await access({ ...person, exp: undefined })).message, /missing.*"exp"/);
   });
 
-  test(`${provider}: without a limit a person is refused, and a machine is not`, async (t) => {
+  test(`${provider}: without a limit a person is refused, and so is a machine`, async (t) => {
     const access = await open(t, { RIGHTS: 'read' });
-    assert.match((await access(person)).message, /to a person.*FASTPACA_JWT_CONTEXTS.* or to \*/);
-    if (machine !== undefined) assert.deepEqual((await access(machine)).contexts, ['*']);
+    for (const claims of [person, machine ?? person]) {
+      assert.match((await access(claims)).message, /limits it.*FASTPACA_JWT_CONTEXTS.* or to \*/);
+    }
   });
 }
 
@@ -74,30 +76,30 @@ test('any claim or setting that limits a person lets the token in, as does *', a
 test('an admin of only some contexts is no operator', async (t) => {
   const access = await open(t, {});
   const admin = { sub: 'backend', scope: 'read admin' };
-  assert.equal((await access(admin)).operator, true);
+  assert.equal((await access({ ...admin, contexts: '*' })).operator, true);
   assert.equal((await access({ ...admin, contexts: 'a*' })).operator, false);
 });
 
-test('a person shows without the scope openid too', async (t) => {
-  const access = await open(t, { RIGHTS: 'read' });
+test('a person shows without the scope openid too', () => {
   const identity = { iss: 'i', sub: 'ada', aud: 'web', iat: 1 };
   const named = { sub: '1', preferred_username: 'service-account-web' };
-  for (const [claims, typ, via] of [
-    [{ sub: 'backend', scope: 'read admin' }, 'JWT', 'jwt'],
-    [{ sub: 'web', client_id: 'web', scope: 'openid' }, 'at+jwt', 'jwt'],
-    [{ sub: 'ada', client_id: 'web' }, 'at+jwt', undefined],
-    [{ sub: 'google-oauth2|17', azp: 'web' }, 'JWT', undefined],
-    [{ sub: 'ada', scp: ['offline_access'] }, 'JWT', undefined],
-    [{ sub: 'ada', oid: 'o', tid: 't', scp: 'access_as_user' }, 'JWT', undefined],
-    [{ sub: 'ada', uid: 'u', cid: 'web', scp: ['chat'] }, 'JWT', undefined],
-    [{ sub: 'ada', email: 'ada@a.example' }, 'JWT', undefined],
-    [{ sub: 'ada', sid: 's' }, 'JWT', undefined],
-    [identity, 'JWT', undefined],
-    [{ ...identity, roles: ['read'] }, 'JWT', 'jwt'],
-    [named, 'JWT', 'jwt'],
-    [{ ...named, sid: 's' }, 'JWT', undefined],
+  for (const [claims, typ, isPerson] of [
+    [{ sub: 'backend', scope: 'read admin' }, 'JWT', false],
+    [{ sub: 'web', client_id: 'web', scope: 'openid' }, 'at+jwt', false],
+    [{ sub: 'ada', client_id: 'web' }, 'at+jwt', true],
+    [{ sub: 'google-oauth2|17', azp: 'web' }, 'JWT', true],
+    [{ sub: 'ada', scp: ['offline_access'] }, 'JWT', true],
+    [{ sub: 'ada', oid: 'o', tid: 't', scp: 'access_as_user' }, 'JWT', true],
+    [{ sub: 'ada', uid: 'u', cid: 'web', scp: ['chat'] }, 'JWT', true],
+    [{ sub: 'ada', email: 'ada@a.example' }, 'JWT', true],
+    [{ sub: 'ada', sid: 's' }, 'JWT', true],
+    [identity, 'JWT', true],
+    [{ ...identity, roles: ['read'] }, 'JWT', false],
+    [named, 'JWT', false],
+    [{ ...named, sid: 's' }, 'JWT', true],
   ] as const) {
-    assert.equal((await access(claims, typ)).via, via, JSON.stringify(claims));
+    const verified = { payload: claims, protectedHeader: { alg: 'HS256', typ } };
+    assert.equal(isForPerson(verified), isPerson, JSON.stringify(claims));
   }
 });
 
@@ -131,7 +133,7 @@ test('tenant and rights come from claims of any name', async (t) => {
 });
 
 test('issuer and audience take lists, and one value may have commas', async (t) => {
-  const access = await open(t, { ISSUER: 'CN=id,O=acme', AUDIENCE: 'web, app,' });
+  const access = await open(t, { ISSUER: 'CN=id,O=acme', AUDIENCE: 'web, app,', CONTEXTS: '*' });
   const iss = 'CN=id,O=acme';
   for (const aud of ['web', ['x', 'app']]) assert.equal((await access({ iss, aud })).via, 'jwt');
   for (const more of [{}, { aud: '' }, { aud: 'x', azp: 'web' }, { aud: 'web', iss: 'x' }]) {
@@ -140,7 +142,7 @@ test('issuer and audience take lists, and one value may have commas', async (t) 
 });
 
 test('the audience is aud, else client_id, else azp', async (t) => {
-  const access = await open(t, { AUDIENCE: 'web' });
+  const access = await open(t, { AUDIENCE: 'web', CONTEXTS: '*' });
   for (const [first, second] of [
     ['aud', 'client_id'],
     ['aud', 'azp'],
@@ -149,6 +151,14 @@ test('the audience is aud, else client_id, else azp', async (t) => {
     assert.equal((await access({ [first]: 'web', [second]: 'x' })).via, 'jwt', first);
     assert.equal((await access({ [first]: 'x', [second]: 'web' })).error, 'unauthorized', second);
   }
+});
+
+test('a key set needs an audience, and only a lone * accepts every one', async (t) => {
+  const keySet = { FASTPACA_JWT_JWKS: 'keys.json' };
+  assert.throws(() => loadConfig(keySet), /FASTPACA_JWT_AUDIENCE must be set.*='\*'/);
+  assert.equal(loadConfig({ ...keySet, FASTPACA_JWT_AUDIENCE: '*' }).jwt?.audiences, null);
+  const listed = await open(t, { AUDIENCE: 'web,*', CONTEXTS: '*' });
+  assert.equal((await listed({ aud: 'other' })).error, 'unauthorized');
 });
 
 test('a setting that cannot mean what it seems to stops the start', async () => {
@@ -182,12 +192,12 @@ test('a setting that cannot mean what it seems to stops the start', async () => 
 test('doubtful settings get a warning', () => {
   const warnings = (settings: Settings) => jwtWarnings(loadConfig(envOf(settings)).jwt).join();
   assert.equal(warnings({ AUDIENCE: 'a, b', CONTEXTS: '*' }), '');
-  assert.match(warnings({}), /AUDIENCE is not set/);
+  assert.match(warnings({}), /CONTEXTS is not set.*refused/);
   assert.match(warnings({ AUDIENCE: 'a b' }), /"a b": a list needs commas/);
   assert.match(warnings({ SECRET: 's'.repeat(31) }), /shorter than 32/);
   assert.doesNotMatch(warnings({ SECRET: 's'.repeat(32) }), /shorter/);
   assert.match(warnings({ CONTEXTS: '{sub}/*' }), /RIGHTS is not set/);
-  for (const shared of [{}, { TENANT: 'org_id' }, { CONTEXTS: 'sub/*' }]) {
+  for (const shared of [{ TENANT: 'org_id' }, { CONTEXTS: 'sub/*' }]) {
     assert.match(warnings({ RIGHTS: 'read', ...shared }), /share their contexts/);
   }
 });

@@ -68,7 +68,7 @@ describe('the server\'s command line', () => {
   test('--check and the log warn of JWTs without an audience', async (t) => {
     const env = { FASTPACA_JWT_SECRET: 'the-secret-of-the-issuer-32-bytes' };
     const checked = await server(['--check'], env);
-    assert.deepEqual([checked.code, /FASTPACA_JWT_AUDIENCE is not set/.test(checked.out)], [0, true]);
+    assert.deepEqual([checked.code, /FASTPACA_JWT_CONTEXTS is not set/.test(checked.out)], [0, true]);
     const wrong = await server(['--check'], { ...env, FASTPACA_JWT_CONTEXTS: '{sub}*' });
     assert.deepEqual([wrong.code, /^fastpaca: FASTPACA_JWT_CONTEXTS is/.test(wrong.err)], [1, true]);
     const cluster = await startCluster(1, env, t);

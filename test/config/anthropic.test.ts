@@ -49,7 +49,10 @@ test('a key needs its own URL, and the other settings need either URL', () => {
 });
 
 test('a node with this key and no keys of its own starts only on loopback', () => {
-  assert.throws(() => loadConfig(KEYED), /could spend FASTPACA_ANTHROPIC_KEY/);
+  assert.throws(
+    () => loadConfig({ ...KEYED, FASTPACA_OPEN: 'true' }),
+    /could spend FASTPACA_ANTHROPIC_KEY/,
+  );
   for (const more of [{ FASTPACA_HOST: '127.0.0.1' }, { FASTPACA_API_KEY: 'k'.repeat(32) }])
     assert.equal(loadConfig({ ...KEYED, ...more }).upstream?.anthropic?.key, 'hunter2');
 });

@@ -44,7 +44,7 @@ test('a mistake names its application, field and cause, and no key', async () =>
     [keyed('OWN_KEY'), /"a": anyone who reaches 0.0.0.0 could spend .*OWN_KEY/],
   ];
   for (const [text, message] of mistakes)
-    await assert.rejects(open(text, { OWN_KEY: 'k' }), message);
+    await assert.rejects(open(text, { OWN_KEY: 'k', FASTPACA_OPEN: 'true' }), message);
 });
 
 test('key_env finds its variable in an environment file', async () => {

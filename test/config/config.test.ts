@@ -22,7 +22,7 @@ test('each variable sets its own field, and has the documented default if it is 
   const MiB = 1024 * 1024;
   const rows: [variable: string, field: keyof Config, unset: unknown, text: string, set?: unknown][] = [
     ['PORT', 'port', 4000, '1'],
-    ['FASTPACA_HOST', 'host', '0.0.0.0', '::1', '::1'],
+    ['FASTPACA_HOST', 'host', '127.0.0.1', '::1', '::1'],
     ['FASTPACA_NODE_NAME', 'nodeName', null, 'a', 'a'],
     ['FASTPACA_ZONE', 'zone', null, 'eu:1', 'eu:1'],
     ['FASTPACA_RAFT_DATA_DIR', 'dataDir', 'data', '/d', '/d'],
@@ -268,10 +268,10 @@ test('further headers for the upstream are names, and none of a credential or of
 test("a node with the upstream's key and no keys of its own starts only on loopback", () => {
   const keyless = { FASTPACA_UPSTREAM_URL: 'https://models.example/v1' };
   const env = { ...keyless, FASTPACA_UPSTREAM_KEY: 'hunter2' };
-  for (const host of ['', '0.0.0.0', '::', '192.0.2.1', '127.0.0.1.example', '127.1.1.1.1']) assert.match(refused({ ...env, FASTPACA_HOST: host }).message, /FASTPACA_API_KEY.*127\.0\.0\.1/);
+  for (const host of ['', '0.0.0.0', '::', '192.0.2.1', '127.0.0.1.example', '127.1.1.1.1']) assert.match(refused({ ...env, FASTPACA_OPEN: 'true', FASTPACA_HOST: host }).message, /FASTPACA_API_KEY.*127\.0\.0\.1/);
   const accepted = [{ FASTPACA_API_KEY: SECRET }, { FASTPACA_KEYS_FILE: 'keys.json' }, { FASTPACA_JWT_SECRET: SECRET }, ...['127.0.0.2', '::1', 'localhost'].map((host) => ({ FASTPACA_HOST: host }))];
   for (const more of accepted) assert.equal(loadConfig({ ...env, ...more }).upstream?.key, 'hunter2');
-  assert.equal(loadConfig(keyless).host, '0.0.0.0');
+  assert.equal(loadConfig(env).host, '127.0.0.1');
 });
 
 test('a webhook needs a URL and a key, and neither is repeated in an error', () => {

@@ -51,7 +51,9 @@ test('the production values reach the node', async () => {
 });
 
 test('keys and key set are mounted as folders, which Kubernetes updates', async () => {
-  const set = ['auth.keysSecret=named,auth.jwt.jwksSecret=issuer,auth.jwt.existingSecret=hmac'];
+  const set = [
+    'auth.keysSecret=named,auth.jwt.jwksSecret=issuer,auth.jwt.existingSecret=hmac,auth.jwt.audience=*',
+  ];
   const manifests = await render({ set });
   const { keysFile, jwt } = configOf(manifests);
   assert.deepEqual([keysFile, jwt?.jwks], ['/keys/keys.json', '/jwks/jwks.json']);
@@ -74,8 +76,8 @@ test('the notes call a release open exactly if its nodes are', async (t) => {
     'auth.keysSecret=': true,
     'auth.keysSecret=named': false,
     'auth.jwt.existingSecret=hmac': false,
-    'auth.jwt.jwksUrl=https://login.example.com/keys': false,
-    'auth.jwt.jwksSecret=issuer': false,
+    'auth.jwt.jwksUrl=https://login.example.com/keys,auth.jwt.audience=*': false,
+    'auth.jwt.jwksSecret=issuer,auth.jwt.audience=*': false,
   };
   for (const [value, open] of Object.entries(cases)) {
     const set = `${IMAGE},auth.enabled=false,${value}`;
@@ -94,7 +96,7 @@ test('limited egress includes the members, DNS, the key set and the upstream', a
   const ports = (await egress())?.map((rule) => rule.ports.map(({ port }) => port).join());
   assert.deepEqual(ports, ['4000', '53,53', '443', '8443', '5432', '4318']);
   const narrowed = await egress(
-    'auth.jwt.jwksUrl=http://login.example.com:8080/keys',
+    'auth.jwt.jwksUrl=http://login.example.com:8080/keys,auth.jwt.audience=*',
     'networkPolicy.egress.jwksTo[0].ipBlock.cidr=192.0.2.0/24',
   );
   assert.deepEqual(narrowed?.[2], {

@@ -6,42 +6,11 @@ import { test } from 'node:test';
 import { Ajv } from 'ajv';
 import { parse } from 'yaml';
 import { loadConfig, VARIABLES } from '../../src/config/config.ts';
-import { ROOT, SERVER_FLAGS } from '../support/programs.ts';
+import { ROOT } from '../support/programs.ts';
 import { npmTool } from '../support/tools.ts';
+import { compose, environment, IMAGE, SERVER, type File } from './containers.ts';
 import { parseDockerfile } from './dockerfile.ts';
 import { Hosts } from './hosts.ts';
-
-const SERVER = [process.execPath, ...SERVER_FLAGS, join(ROOT, 'src/main.ts')];
-/** Environment of the image, with a smaller ballast file. */
-const IMAGE = { NODE_ENV: 'production', FASTPACA_RAFT_DATA_DIR: Hosts.DATA, FASTPACA_BALLAST_BYTES: '0' };
-
-interface Service {
-  readonly build?: string;
-  readonly image?: string;
-  readonly environment?: Readonly<Record<string, string | null>>;
-  readonly ports?: readonly string[];
-  readonly volumes: readonly string[];
-  readonly cap_drop?: readonly string[];
-  readonly stop_grace_period?: string;
-  readonly read_only?: boolean;
-  readonly command?: readonly string[];
-}
-
-interface File {
-  readonly services: Readonly<Record<string, Service>>;
-  readonly volumes: Readonly<Record<string, null>>;
-}
-
-function compose(): { file: File; services: File['services']; nodes: [string, Service][] } {
-  const file: File = parse(readFileSync(join(ROOT, 'docker-compose.yml'), 'utf8'), { merge: true });
-  return { file, services: file.services, nodes: Object.entries(file.services).filter(([name]) => name.startsWith('fastpaca-')) };
-}
-
-/** Fills in ${NAME:-default} as Compose does without the variable. A name without a value has that of `shell`, if any. */
-function environment(service: Service, shell: Record<string, string> = {}): Record<string, string> {
-  const all = Object.entries(service.environment ?? {}).map(([name, value]) => [name, value?.replace(/\$\{\w+:-([^}]*)\}/g, '$1') ?? shell[name]]);
-  return Object.fromEntries(all.filter(([, value]) => value !== undefined));
-}
 
 test('docker-compose.yml matches the Compose schema, and its parts fit each other', () => {
   const { file, services, nodes } = compose();
@@ -60,7 +29,7 @@ test('docker-compose.yml matches the Compose schema, and its parts fit each othe
     assert.deepEqual([node.read_only, node.cap_drop, node.stop_grace_period, node.build], [true, ['ALL'], '65s', '.']);
     // On this machine only, one port after the other, to the one that the node listens on.
     assert.deepEqual(node.ports, [`127.0.0.1:${4000 + nodes.findIndex(([other]) => other === name)}:${config.port}`]);
-    const { POSTGRES_USER, POSTGRES_PASSWORD, POSTGRES_DB } = services['postgres']?.environment ?? {};
+    const { POSTGRES_USER, POSTGRES_PASSWORD, POSTGRES_DB } = environment(services['postgres'] ?? assert.fail());
     assert.equal(config.archiver?.postgresUrl, `postgres://${POSTGRES_USER}:${POSTGRES_PASSWORD}@postgres:5432/${POSTGRES_DB}`);
   }
   const named = Object.values(services).flatMap(({ volumes }) => volumes.map((volume) => volume.split(':')[0] ?? '')).filter((volume) => !volume.startsWith('.'));
@@ -74,7 +43,9 @@ test('docker-compose.yml matches the Compose schema, and its parts fit each othe
 
 test('deploy/compose/access.yml mounts the folder of the keys, and keeps the audit trail on the volume', () => {
   const { services }: File = parse(readFileSync(join(ROOT, 'deploy/compose/access.yml'), 'utf8'));
+  assert.match(services['postgres']?.environment?.['POSTGRES_PASSWORD'] ?? '', /^\$\{POSTGRES_PASSWORD:\?/);
   for (const [name, node] of compose().nodes) {
+    assert.deepEqual(loadConfig(environment(node)).clusterSecrets, [], 'a published secret');
     const added = services[name] ?? assert.fail(`${name} stays open`);
     const { keysFile, audit } = loadConfig({ FASTPACA_RAFT_DATA_DIR: '/data', ...environment(node), ...environment(added) });
     assert.ok(added.volumes[0]?.endsWith(`}:${dirname(keysFile ?? '')}:ro`), name);
@@ -100,7 +71,7 @@ test('variables of the shell turn on recall by meaning, for which Postgres has p
   const shell = { FASTPACA_EMBEDDING_MODEL: 'm', FASTPACA_EMBEDDING_URL: 'http://models/v1', FASTPACA_EMBEDDING_KEY: 'k' };
   for (const [, node] of nodes) {
     assert.equal(loadConfig(environment(node)).embedding, null);
-    const { embedding } = loadConfig({ ...environment(node, shell), FASTPACA_KEYS_FILE: '/keys/keys.json' });
+    const { embedding } = loadConfig({ ...environment(node, shell), FASTPACA_OPEN: 'false', FASTPACA_KEYS_FILE: '/keys/keys.json' });
     assert.partialDeepStrictEqual(embedding, { model: 'm', url: 'http://models/v1', key: 'k' });
   }
 });
@@ -118,7 +89,7 @@ test('the nodes of docker-compose.yml found a cluster by their names', async (t)
 test('three containers with one common DNS name and no address form a cluster', async (t) => {
   const hosts = new Hosts(3, () => ['fastpaca.internal']);
   t.after(() => hosts.close());
-  for (const at of [0, 1, 2]) hosts.start(at, { ...IMAGE, FASTPACA_CLUSTER_SEED: 'fastpaca.internal:4000', FASTPACA_NODE_NAME: `fastpaca-${at + 1}` }, SERVER);
+  for (const at of [0, 1, 2]) hosts.start(at, { ...IMAGE, FASTPACA_OPEN: 'true', FASTPACA_CLUSTER_SEED: 'fastpaca.internal:4000', FASTPACA_NODE_NAME: `fastpaca-${at + 1}` }, SERVER);
   await hosts.ready();
   assert.deepEqual(addresses(hosts, 2), [0, 1, 2].map((at) => `${hosts.address(at)}:4000`));
   assert.equal(hosts.call(0, '/v1/contexts/a', '--request', 'PUT', '--json', '{}').status, 201);

@@ -67,6 +67,7 @@ test('misspelt, missing and contradictory values are refused', async () => {
     ['metrics.serviceMonitor.clientSecret=scraper', /needs tls\.existingSecret/],
     ['storage.size=20', /storage/],
     ['auth.jwt.jwksUrl=/keys.json', /jwksUrl/],
+    ['auth.jwt.jwksSecret=issuer', /set auth.jwt.audience/],
     ['auth.jwt.jwksUrl=https://login.example.com,auth.jwt.jwksSecret=issuer', /not both/],
     ['auth.jwt.audience=fastpaca', /audience need/],
     ['upstream.url=models.example', /upstream.url/],
@@ -237,7 +238,7 @@ test('every rendered environment is a valid configuration', async () => {
     assert.equal(config.advertise, 'demo-fastpaca-0.demo-fastpaca-peers.chat.svc.cluster.local:4000');
     if (values.includes('production')) assert.deepEqual(config.upstream, { url: 'https://models.example.com:8443/v1', key: 'the-key-of-the-upstream', headers: ['x-team', 'x-project'], summaryModel: 'small', summaryConcurrency: 8, timeoutMs: 600_000, callsMax: 2048 });
     if (values.includes('production')) assert.equal(config.traces.variables['OTEL_TRACES_SAMPLER_ARG'], '0.05');
-    if (values.includes('production')) assert.deepEqual([config.rateLimit, config.apiKeys, config.archiver !== null], [6_000_000, ['the-new-key-of-clients', 'the-old-key-of-clients'], true]);
+    if (values.includes('production')) assert.deepEqual([config.rateLimit, config.apiKeys.length, config.archiver !== null], [6_000_000, 1, true]);
   }
 });
 

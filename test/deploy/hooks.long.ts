@@ -64,7 +64,10 @@ test('only an upgrade that lowers replicas has the Job', async () => {
 });
 
 test("hooks have the members' sandbox, key and certificate, and only their own policy selects them", async () => {
-  const manifests = await renderOver(6, { values: PRODUCTION, set: ['replicas=3'] });
+  const manifests = await renderOver(6, {
+    values: PRODUCTION,
+    set: ['replicas=3', `auth.apiKey=${KEYS.replace(',', '\\,')}`],
+  });
   await holdToKubernetes({ hooks: [the(manifests, 'Pod'), the(manifests, 'Job')] });
   const member = podSpec(manifests);
   const pods = [

@@ -3,7 +3,7 @@
  * configurations that use names and one port for all nodes unchanged. The bridge has a namespace too: a new interface of
  * the machine would make Chromium abort the requests of other tests.
  */
-import { execFileSync, spawn } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -29,6 +29,7 @@ export class Hosts {
     ip('netns', 'add', this.tag);
     ip('-n', this.tag, 'link', 'add', 'hub', 'up', 'type', 'bridge');
     ip('-n', this.tag, 'addr', 'add', '10.200.0.254/24', 'dev', 'hub');
+    ip('-n', this.tag, 'addr', 'add', 'fd00:200::fe/64', 'dev', 'hub', 'nodad');
     const lines = ['127.0.0.1 localhost'];
     for (let at = 0; at < count; at++) {
       const space = this.space(at);
@@ -36,6 +37,7 @@ export class Hosts {
       ip('-n', this.tag, 'link', 'add', `port${at}`, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', space);
       ip('-n', this.tag, 'link', 'set', `port${at}`, 'master', 'hub', 'up');
       ip('-n', space, 'addr', 'add', `${this.address(at)}/24`, 'dev', 'eth0');
+      ip('-n', space, 'addr', 'add', `${ipv6Of(at)}/64`, 'dev', 'eth0', 'nodad');
       ip('-n', space, 'link', 'set', 'eth0', 'up');
       ip('-n', space, 'link', 'set', 'lo', 'up');
       for (const name of names(at)) lines.push(`${this.address(at)} ${name}`);
@@ -69,8 +71,16 @@ export class Hosts {
 
   /** Calls port 4000 of a host from the bridge. `flags`: those of curl. */
   call(at: number, path: string, ...flags: string[]): { status: number; text: string } {
-    const output = ip('netns', 'exec', this.tag, tool('curl'), '--silent', '--noproxy', '*', '--write-out', '%{http_code}', ...flags, `http://${this.address(at)}:4000${path}`);
-    return { status: Number(output.slice(-3)), text: output.slice(0, -3) };
+    return curl(this.tag, `http://${this.address(at)}:4000${path}`, flags);
+  }
+
+  callByIpv6(at: number, path: string): { status: number; text: string } {
+    return curl(this.tag, `http://[${ipv6Of(at)}]:4000${path}`, []);
+  }
+
+  /** Calls a URL from the host itself. */
+  callOn(at: number, url: string, ...flags: string[]): { status: number; text: string } {
+    return curl(this.space(at), url, flags);
   }
 
   async ready(): Promise<void> {
@@ -99,6 +109,17 @@ export class Hosts {
   private space(at: number): string {
     return `${this.tag}n${at}`;
   }
+}
+
+function ipv6Of(at: number): string {
+  return `fd00:200::${at + 1}`;
+}
+
+/** The status is 0 if the connection is refused. */
+function curl(space: string, url: string, flags: readonly string[]): { status: number; text: string } {
+  const args = ['netns', 'exec', space, tool('curl'), '--silent', '--noproxy', '*', '--write-out', '%{http_code}', ...flags, url];
+  const { stdout } = spawnSync(tool('ip'), args, { encoding: 'utf8' });
+  return { status: Number(stdout.slice(-3)), text: stdout.slice(0, -3) };
 }
 
 function ip(...args: string[]): string {

@@ -99,7 +99,7 @@ describe('a container', () => {
     assert.deepEqual([image.user, image.volume], ['10001:10001', '/data']);
     // Docker fills an empty volume with what the image has there, its owner included.
     const volume = image.root.of(image.volume);
-    const env = { PORT: String(await freePort()), FASTPACA_NODE_NAME: 'single', FASTPACA_BALLAST_BYTES: '0' };
+    const env = { PORT: String(await freePort()), FASTPACA_OPEN: 'true', FASTPACA_NODE_NAME: 'single', FASTPACA_BALLAST_BYTES: '0' };
     const url = `http://127.0.0.1:${env.PORT}`;
     let container = new Container(image, { volume, env: { ...env, NODE_DEBUG_NATIVE: 'COMPILE_CACHE' } });
     t.after(() => container.kill());

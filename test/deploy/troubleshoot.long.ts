@@ -53,6 +53,7 @@ test('the messages of refused starts are listed', async (t) => {
   refuse('is not a known variable', { FASTPACA_PROT: '1' });
   refuse('is set but empty', { FASTPACA_API_KEY: '' });
   refuse('must be set where', { FASTPACA_ARCHIVER_ENABLED: 'true' });
+  refuse('has no key', { FASTPACA_HOST: '0.0.0.0' });
   refuse('could spend', { FASTPACA_HOST: '0.0.0.0', FASTPACA_UPSTREAM_URL: 'http://127.0.0.1:1', FASTPACA_UPSTREAM_KEY: 'k' });
   refuse('cannot read', { FASTPACA_TLS_CERT: join(dir, 'crt'), FASTPACA_TLS_KEY: join(dir, 'key'), FASTPACA_RAFT_DATA_DIR: join(dir, 'tls') });
   refuse('cannot be used', { FASTPACA_KEYS_FILE: join(dir, 'keys.json'), FASTPACA_RAFT_DATA_DIR: join(dir, 'keys') });

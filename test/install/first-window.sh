@@ -61,7 +61,7 @@ case $way in
     fastpaca=("$downloads"/fastpaca-linux-*)
     ;;
   pip)
-    python3 -m venv venv
+    python3.15 -m venv venv
     client=("$downloads"/fastpaca-*.whl)
     # Both files are named, so that pip takes neither from an index.
     venv/bin/pip install --quiet "${client[0]}[server]" "$downloads"/fastpaca_server-*.whl
@@ -72,7 +72,7 @@ installed=$(tenths)
 
 # A process group of its own lets the signal reach the server behind npx.
 set -m
-"${fastpaca[@]}" start --host 127.0.0.1 --port "$port" < /dev/null > log 2>&1 &
+"${fastpaca[@]}" start --port "$port" < /dev/null > log 2>&1 &
 server=$!
 set +m
 trap stop_server EXIT

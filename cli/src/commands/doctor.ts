@@ -37,9 +37,9 @@ export function doctor(program: Command): void {
 It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
-  with an operator's key, full or slow disks, lagging nodes, failing jobs, whether the upstream
-  answers, which models it lists, models without a price under a daily limit, why no summaries are
-  written, and the state of recall by meaning; without conversations, it checks only these
+  with an operator's key, an open node, full or slow disks, lagging nodes, failing jobs, whether the
+  upstream answers, which models it lists, models without a price under a daily limit, why no
+  summaries are written, and the state of recall by meaning; without conversations, only these
 
 A node that lags by its link or processor is named, but does not fail the check.
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
@@ -97,6 +97,7 @@ A node that lags by its link or processor is named, but does not fail the check.
 
 async function checkNodes(command: Command, session: Session, waiting: number | null): Promise<void> {
   const status = await session.client.request<Status>({ path: '/cluster' });
+  if (status.exposure === 'open') note('Anyone who reaches this node can read and erase all conversations. To close it, remove FASTPACA_OPEN, and set FASTPACA_API_KEY.');
   checkDisks(command, status);
   checkLag(command, status);
   await checkUpstream(command, session);

@@ -349,6 +349,8 @@ export interface components {
         Cluster: {
             cluster_id: string | null;
             coordinator: string | null;
+            /** Who may call the node that answers: callers with credentials, its own machine, or anyone (FASTPACA_OPEN). */
+            exposure: "credentials" | "loopback" | "open";
             formats: {
                 disk: number;
                 wire: number;

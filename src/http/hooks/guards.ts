@@ -1,5 +1,5 @@
 /**
- * Guards beside the rights of callers.ts: the metrics token, client certificates, and web pages in browsers.
+ * Guards beside the rights of callers.ts: the metrics token, client certificates, proxies, and web pages in browsers.
  *
  * Without an API key, a page that somebody inside the network opens could call the node through the browser. Browsers send
  * the name of the node (Host) and the origin of the page (Origin), and a page can forge neither.
@@ -12,6 +12,7 @@ import { isIP } from 'node:net';
 import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify';
 import type { NodeTls } from '../../transport/index.ts';
 import type { Config } from '../../config/config.ts';
+import { BOTH_WAYS } from '../../config/exposure.ts';
 import { ApiError } from '../../base/errors.ts';
 import { isMcpUrl } from './rights.ts';
 
@@ -67,10 +68,9 @@ export class PageGuard {
   }
 }
 
-/** Throws ApiError unauthorized. */
-export function checkToken(request: FastifyRequest, token: string): void {
+export function hasToken(request: FastifyRequest, token: string): boolean {
   // Digests have one length, so the time does not reveal that of the token.
-  if (!timingSafeEqual(hash('sha256', bearerOf(request), 'buffer'), hash('sha256', token, 'buffer'))) throw new ApiError('unauthorized', 'Send one of the configured keys as Authorization: Bearer KEY.');
+  return timingSafeEqual(hash('sha256', bearerOf(request), 'buffer'), hash('sha256', token, 'buffer'));
 }
 
 /** '' if there is none. */
@@ -91,13 +91,26 @@ export function checking(check: (request: FastifyRequest, reply: FastifyReply) =
   };
 }
 
-/** Tells probes from clients by the registered path, which no spelling of a URL can change. */
 export function requireCertificates(app: FastifyInstance, tls: NodeTls): void {
   app.addHook('onRequest', checking((request) => {
-    const audience = request.routeOptions.url?.startsWith('/health/') === true ? 'probe' : 'client';
+    const audience = isProbe(request) ? 'probe' : 'client';
     const refusal = tls.refusal(request.raw.socket, audience);
     if (refusal !== null) throw new ApiError('unauthorized', refusal);
   }));
+}
+
+/** For a node that serves only its own machine, where a proxy or tunnel would let others in. */
+export function refuseForwarded(app: FastifyInstance): void {
+  app.addHook('onRequest', checking((request) => {
+    const { forwarded, 'x-forwarded-for': forwardedFor, 'x-real-ip': realIp } = request.headers;
+    if ((forwarded ?? forwardedFor ?? realIp) === undefined || isProbe(request)) return;
+    throw new ApiError('unauthorized', `This node has no key, so it refuses calls through a proxy. ${BOTH_WAYS} Then restart it.`);
+  }));
+}
+
+/** Tells probes from clients by the registered path, which no spelling of a URL can change. */
+function isProbe(request: FastifyRequest): boolean {
+  return request.routeOptions.url?.startsWith('/health/') === true;
 }
 
 /** The name or address in host:port, in lower case, without the brackets of IPv6 and a final dot. */

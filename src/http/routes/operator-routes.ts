@@ -5,6 +5,7 @@ import { isObject } from '../../base/json.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
+import { exposureOf } from '../../config/exposure.ts';
 import { JSON_TYPE } from '../error-answers.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';
 import { toJson } from '../../queries/index.ts';
@@ -30,7 +31,7 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
     summary: 'Nodes and groups, as known to this node',
     success: { 200: ref('Cluster') },
   });
-  api.get('/cluster', { schema: getCluster }, async (_request, reply) => sender.sendValue(reply, 200, cluster.describe()));
+  api.get('/cluster', { schema: getCluster }, async (_request, reply) => sender.sendValue(reply, 200, { ...cluster.describe(), exposure: exposureOf(config) }));
 
   const getEvents = operation({
     call: { name: 'getClusterEvents', ...OPERATORS },
@@ -172,7 +173,7 @@ function groupIn({ group }: { readonly group: unknown }): number {
 const INDEX = { name: 'Fastpaca Context Store', console: '/console/', reference: '/console/#/api', openapi: '/openapi.json', health: '/health/ready' };
 
 /** /, /health/* and /metrics. They ignore unknown queries, which some probes add. */
-export function mountNodeRoutes(api: Api, { health, metrics, apps }: RouteDeps, checkMetrics: (request: FastifyRequest) => void): void {
+export function mountNodeRoutes(api: Api, { health, metrics, apps }: RouteDeps, scrape: (request: FastifyRequest) => Promise<string>): void {
   api.get('/', { schema: { hide: true } }, (request, reply) => {
     reply.header('vary', 'accept');
     // Relative, so that it also works below the path of a proxy.
@@ -201,7 +202,7 @@ export function mountNodeRoutes(api: Api, { health, metrics, apps }: RouteDeps, 
 
   const exposition = { description: 'Text exposition format.', content: { 'text/plain': { schema: text } } };
   api.get('/metrics', { schema: { ...describe('metrics', 'Prometheus metrics'), response: { 200: exposition }, 'x-errors': ['invalid_request', 'unauthorized'] } as object }, async (request, reply) => {
-    checkMetrics(request);
-    return reply.header('content-type', metrics.registry.contentType).send(await metrics.registry.metrics());
+    const series = await scrape(request);
+    return reply.header('content-type', metrics.registry.contentType).send(series);
   });
 }

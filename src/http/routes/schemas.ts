@@ -1,4 +1,5 @@
 /** Schemas that several calls share: parameters, pages, error lists, and the named schemas of the OpenAPI document. */
+import { EXPOSURES } from '../../config/exposure.ts';
 import { CONTENT_MEMBERS } from '../../messages/native-parts.ts';
 import { TOOL_MEMBERS } from '../../messages/native-parts.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../messages/message-limits.ts';
@@ -355,6 +356,7 @@ export const COMPONENTS: readonly Component[] = [
     ...closed({
       cluster_id: textOrNull,
       coordinator: textOrNull,
+      exposure: { type: 'string', enum: EXPOSURES, description: 'Who may call the node that answers: callers with credentials, its own machine, or anyone (FASTPACA_OPEN).' },
       formats: { ...closed({ disk: count, wire: count, command: count }), type: ['object', 'null'] },
       nodes: listOf(closed({
         id: text,

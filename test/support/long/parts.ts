@@ -17,7 +17,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   simulation: { files: ['raft/**/*'], fixed: [] },
   benchmarks: { files: ['bench/*'], fixed: ['bench/cost'] },
   install: { files: ['install/*', 'cli/package'], fixed: [] },
-  deployment: { files: ['deploy/**/*'], fixed: ['deploy/helm'] },
+  deployment: { files: ['deploy/**/*'], fixed: ['deploy/helm', 'deploy/strangers'] },
   browser: {
     files: ['console/*', 'chat/browser', 'examples/*'],
     fixed: ['console/conversations'],

@@ -1,0 +1,67 @@
+/** Decides who may reach a node. The start, `--check` and `doctor` all ask here. */
+import { StartError } from '../base/errors.ts';
+import { hostOf, isLoopback } from './hosts.ts';
+
+/**
+ * `credentials`: callers with a key, a JWT or a client certificate.
+ * `loopback`: programs on this machine, and no proxy.
+ * `open`: anyone who reaches the port, because the operator has set FASTPACA_OPEN.
+ */
+export type Exposure = (typeof EXPOSURES)[number];
+export const EXPOSURES = ['credentials', 'loopback', 'open'] as const;
+
+interface AccessSettings {
+  readonly apiKeys: readonly string[];
+  readonly keysFile: string | null;
+  readonly jwt: object | null;
+  readonly tls: { readonly clientAuth: 'none' | 'require' } | null;
+  readonly open: boolean;
+}
+
+interface Settings extends AccessSettings {
+  readonly host: string;
+  readonly advertise: string | null;
+  readonly clusterSeeds: readonly string[];
+}
+
+export const BOTH_WAYS =
+  'Require a key with `export FASTPACA_API_KEY=$(openssl rand -hex 24)`, or let everyone in with `export FASTPACA_OPEN=true`.';
+
+export function exposureOf({ apiKeys, keysFile, jwt, tls, open }: AccessSettings): Exposure {
+  const hasKeys = apiKeys.length > 0 || keysFile !== null || jwt !== null;
+  if (hasKeys || tls?.clientAuth === 'require') return 'credentials';
+  return open ? 'open' : 'loopback';
+}
+
+/**
+ * Throws StartError if a node for this machine alone has an address outside it.
+ * `members`: host:port of the other members that its data directory names.
+ */
+export function checkExposure(config: Settings, members: readonly string[] = []): void {
+  if (exposureOf(config) !== 'loopback') return;
+  const addresses = {
+    FASTPACA_HOST: [config.host],
+    FASTPACA_ADVERTISE: config.advertise === null ? [] : [hostOf(config.advertise)],
+    FASTPACA_CLUSTER_SEED: config.clusterSeeds.map(hostOf),
+    'the data directory': members.map(hostOf),
+  };
+  for (const [source, hosts] of Object.entries(addresses)) {
+    const outside = hosts.find((host) => !isLoopback(host));
+    if (outside === undefined) continue;
+    throw new StartError(
+      `This node has no key, and ${source} names ${outside}, so other machines could read and erase all conversations. ` +
+        `${BOTH_WAYS} With docker run, also pass -e and the variable's name. ` +
+        'To serve only this machine, name no address but 127.0.0.1.',
+    );
+  }
+}
+
+/** For the greeting and `--check`. */
+export function describeExposure(config: Settings): string {
+  const { apiKeys, keysFile, jwt, host } = config;
+  const exposure = exposureOf(config);
+  if (exposure === 'loopback') return 'this machine only, without an API key';
+  if (exposure === 'open') return `anyone who reaches ${host}, without an API key (FASTPACA_OPEN)`;
+  if (jwt !== null) return 'with an API key or a JWT';
+  return apiKeys.length > 0 || keysFile !== null ? 'with an API key' : 'with a client certificate';
+}
