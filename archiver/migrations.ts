@@ -4,7 +4,7 @@
  * nodes of the previous version keep writing during a rolling upgrade.
  */
 import type { Client } from 'pg';
-import { REVOKE_ANONYMOUS } from './anonymous-roles.ts';
+import { revokeAnonymous } from './anonymous-roles.ts';
 import { AUTHORS_SCHEMA } from './facts/authors.ts';
 import { CALL_AUTHORS } from './facts/call-authors.ts';
 import { NULL_COLUMNS, REFUSED_ESCAPES } from './facts/null-columns.ts';
@@ -127,7 +127,7 @@ export async function prepareArchive(client: Client, options: { readonly migrate
     if (options.migrate) await migrate(client);
     else await checkVersion(client);
     await claim(client, options.clusterId);
-    await client.query(REVOKE_ANONYMOUS);
+    await revokeAnonymous(client);
     await client.query('COMMIT');
   } catch (error) {
     await client.query('ROLLBACK').catch(() => undefined);

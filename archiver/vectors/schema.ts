@@ -7,7 +7,6 @@
  *      `fastpaca_embedding`.
  *   3. Each change of a message voids its ticket, and vectors are stored only for a valid ticket.
  */
-import { REVOKE_ANONYMOUS } from '../anonymous-roles.ts';
 import { grantToWriters } from '../facts/schema.ts';
 
 const TABLES = ['message_vectors', 'fastpaca_unembedded', 'fastpaca_embedding'];
@@ -131,5 +130,5 @@ LOCK contexts, messages IN SHARE ROW EXCLUSIVE MODE`;
 export function createTables(extension: string): string {
   const names = TABLES.join(', ');
   const drop = `DROP TABLE IF EXISTS ${names} CASCADE`;
-  return [drop, tables(extension), TRIGGERS, grantToWriters(names), REVOKE_ANONYMOUS].join(';');
+  return [drop, tables(extension), TRIGGERS, grantToWriters(names)].join(';');
 }

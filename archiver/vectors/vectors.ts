@@ -1,4 +1,5 @@
 /** The vectors of archived messages. It runs no statement unless a node has an embedding model. */
+import { revokeAnonymous } from '../anonymous-roles.ts';
 import type { Pool } from '../connections/pool.ts';
 import type { Watch } from '../positions/watch.ts';
 import { ArchiveSetupError, errorText, isStatementError, type Queryable } from '../postgres.ts';
@@ -97,5 +98,6 @@ async function create(client: Queryable): Promise<string> {
   const { extension, hasTables } = await findSchema(client);
   if (extension === null) throw new ArchiveSetupError(NO_EXTENSION);
   if (!hasTables) await client.query(`${LOCK_SOURCES};${createTables(extension)}`);
+  await revokeAnonymous(client);
   return extension;
 }
