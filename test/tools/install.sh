@@ -73,7 +73,7 @@ install_npm() {
 # Installs the requirements of the folder $1 in the virtual environment $2.
 install_python() {
   ! cmp -s "$1/requirements.txt" "$2/installed.txt" || return 0
-  python3 -m venv "$2"
+  python3 -m venv --clear "$2"
   "$2/bin/pip" install --quiet --disable-pip-version-check --requirement "$1/requirements.txt"
   cp "$1/requirements.txt" "$2/installed.txt"
 }

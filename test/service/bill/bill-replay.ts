@@ -50,8 +50,8 @@ export async function replay(
   const ledger: Entry[] = [];
   const numbers = Array.from({ length: conversations }, (_, i) => first + i);
   await inTurns(numbers, AT_ONCE, async (i) => {
-    const seeded = { seed: SEED * 1_000_003 + i, numRuns: DRAWS, unbiased: true };
-    const draws = await fc.sample(fc.nat(), seeded);
+    const seeded = { seed: SEED * 1_000_003 + i, numRuns: DRAWS };
+    const draws = await fc.sample(fc.noBias(fc.nat()), seeded);
     const draw: Draw = (below) => (draws.pop() ?? assert.fail('too few draws')) % below;
     const user = `u-${draw(1 + (conversations >> 3))}`;
     ledger.push(...(await converse(client, { id: `${PREFIX}${i}`, user }, draw)));
