@@ -1,5 +1,6 @@
 # Three nodes, Postgres for the archive and Prometheus, to try on one machine. For production see docs/install.md.
 #
+#   echo "FASTPACA_CLUSTER_SECRET=$(openssl rand -hex 32)" >> .env    # optional: lets a node with an empty volume rejoin
 #   docker compose up --build --wait
 #   curl localhost:4000/health/ready      # the nodes: 4000, 4001, 4002; Prometheus: 9090
 #

@@ -106,7 +106,7 @@ jobs:
         run: |
           docker build --tag "fastpaca:$ARCH" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
-          docker run --detach --name store --read-only -p 127.0.0.1:4000:4000 "fastpaca:$ARCH"
+          docker run --detach --name store --read-only -e FASTPACA_OPEN=true -p 127.0.0.1:4000:4000 "fastpaca:$ARCH"
           curl --fail --retry 60 --retry-delay 1 --retry-all-errors 127.0.0.1:4000/health/ready
           docker exec store fastpaca cluster status
           docker stop store

@@ -119,7 +119,7 @@ export function printJson(value: unknown): void {
 export async function confirm(question: string): Promise<boolean | null> {
   if (!process.stdin.isTTY || !process.stderr.isTTY) return null;
   const lines = createInterface({ input: process.stdin, output: process.stderr });
-  // Ctrl-C and Ctrl-D are no answer: newer versions of Node.js reject them, others only close.
+  // Ctrl-C and Ctrl-D are no answer: readline rejects the question, or only closes.
   const answer = await Promise.race([lines.question(`${question} [y/N] `), once(lines, 'close').then(() => '\n')]).catch(() => '\n');
   lines.close();
   if (answer === '\n') process.stderr.write(answer);

@@ -3,7 +3,8 @@
 {{- /* The variables that are not secret, as a YAML map. */ -}}
 {{- define "fastpaca.accessVariables" -}}
 {{- $jwt := .Values.auth.jwt | default dict }}
-{{- if and (include "fastpaca.isOpen" .) (not (include "fastpaca.needsClientCertificate" .)) (not (hasKey (.Values.config | default dict) "FASTPACA_OPEN")) }}
+{{- $isDecided := or (include "fastpaca.needsClientCertificate" .) (hasKey (.Values.config | default dict) "FASTPACA_OPEN") }}
+{{- if and (include "fastpaca.isOpen" .) (not $isDecided) }}
 FASTPACA_OPEN: "true"
 {{- end }}
 {{- if .Values.auth.keysSecret }}

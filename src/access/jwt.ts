@@ -29,7 +29,7 @@ type VerifyingKey = KeySet | Uint8Array | CryptoKey;
 export interface Issuer {
   readonly secrets: readonly string[];
   readonly keySet: KeySet | null;
-  /** null: any. */
+  /** null, or only `*`: any. */
   readonly issuers: readonly string[] | null;
   readonly audiences: readonly string[] | null;
   readonly mapping: Mapping;
@@ -53,6 +53,11 @@ export function jwtWarnings(jwt: Config['jwt']): string[] {
   if (jwt === null) return [];
   const { secrets, issuers, audiences, contexts, tenant, rights } = jwt;
   const warnings = [];
+  if (audiences === null) {
+    warnings.push(
+      'FASTPACA_JWT_AUDIENCE is not set: every token that the secret signs is accepted',
+    );
+  }
   if (contexts === null && tenant === null) {
     const refused = 'a JWT without the claim contexts or tenant is refused';
     warnings.push(`FASTPACA_JWT_CONTEXTS is not set: ${refused}`);
@@ -98,7 +103,8 @@ export async function verifyJwt(jwt: string, from: Issuer): Promise<Grant | null
 }
 
 function checkClaim(name: string, value: unknown, allowed: Issuer['issuers'], setting: string) {
-  if (allowed === null || allowed.some((one) => [value].flat().includes(one))) return;
+  if (allowed === null || allowed.join() === '*') return;
+  if (allowed.some((one) => [value].flat().includes(one))) return;
   const found = value === undefined ? 'missing' : shorten(JSON.stringify(value));
   throw new Error(`its ${name} is ${found}, and must be one of ${setting}`);
 }

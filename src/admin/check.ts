@@ -92,7 +92,7 @@ async function checkTls({ tls, advertise, clusterSeeds }: Config, problems: stri
 }
 
 /** Resolves to the addresses of the other members, as far as they can be read. */
-async function checkDirectory({ dataDir, nodeName }: Pick<Config, 'dataDir' | 'nodeName'>, problems: string[], notes: string[]): Promise<string[]> {
+async function checkDirectory({ dataDir, nodeName }: Pick<Config, 'dataDir' | 'nodeName'>, problems: string[], notes: string[]): Promise<readonly string[]> {
   try {
     const found = await OfflineStore.open(dataDir);
     if (found === 'in_use') notes.push(`${dataDir} is in use by a running node and was not checked`);

@@ -44,7 +44,7 @@ export class DelayMeter {
   /** A request leaves for the peer. Returns the function to call at its end. */
   requestSent(node: NodeId): (isAnswered: boolean) => void {
     const { now } = this.#options;
-    const peer = this.#peers.getOrInsert(node, { lastMs: null, open: new Set() });
+    const peer = this.#peers.getOrInsertComputed(node, () => ({ lastMs: null, open: new Set() }));
     const request = { sentAt: now() };
     peer.open.add(request);
     return (isAnswered) => {

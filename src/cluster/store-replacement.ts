@@ -43,6 +43,14 @@ export function readRejoin(facts: Pick<NodeFacts, 'get'>): Rejoin | null {
   return readFact(facts, REJOIN_FACT, asObject<Rejoin>({ clusterId: asString, mintedKey: asString, addresses: asList(asString), reason: asText }));
 }
 
+/** host:port of the other members that a data directory names. */
+export function storedPeers(facts: Pick<NodeFacts, 'get'>): readonly string[] {
+  const self = storedIdentity(facts)?.name;
+  const members = readTableCopy(facts)?.nodes.filter(({ state }) => state !== 'removed') ?? readFounded(facts)?.members;
+  if (members === undefined) return readRejoin(facts)?.addresses ?? [];
+  return members.filter(({ name }) => name !== self).map(({ address }) => address);
+}
+
 /** Opens the store of a data directory, or an empty one in its place if it was fenced for good. */
 export async function openStore(directory: string, { open, prepare, onSetAside }: OpenStoreOptions): Promise<Storage> {
   await finishReplacement(directory);
@@ -99,12 +107,10 @@ function rejoinOf(facts: NodeFacts): Rejoin | null {
   const fenced = readFenced(facts);
   if (fenced === null || !isPermanent(fenced)) return null;
   const record = readFounded(facts);
-  const name = storedIdentity(facts)?.name;
-  const members = readTableCopy(facts)?.nodes.filter(({ state }) => state !== 'removed') ?? record?.members ?? [];
   return {
     clusterId: record?.clusterId ?? '',
     mintedKey: record?.mintedKey ?? '',
-    addresses: members.filter((member) => member.name !== name).map(({ address }) => address),
+    addresses: storedPeers(facts),
     reason: fenced.reason,
   };
 }

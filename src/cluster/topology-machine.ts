@@ -4,7 +4,7 @@ import type { StateMachine } from '../../raft/ports.ts';
 import type { Entry } from '../../raft/types.ts';
 import { GROUP_COUNT, TOPOLOGY_GROUP } from '../base/constants.ts';
 import { DamageError, type NodeFacts, type Storage } from '../storage/index.ts';
-import { DocumentError, MEMBER_FIELDS, asBoolean, asCount, asFormats, asList, asNullable, asObject, asText, decodeDocument, encodeDocument, readFounded, storedIdentity, type Decoder } from '../transport/index.ts';
+import { DocumentError, MEMBER_FIELDS, asBoolean, asCount, asFormats, asList, asNullable, asObject, asText, decodeDocument, encodeDocument, type Decoder } from '../transport/index.ts';
 import { applyTopology, type Move, type SettledGroup, type Topology, type TopologyCommand } from './topology.ts';
 
 /** Row of the table in the state of the topology group. */
@@ -119,13 +119,6 @@ export function decodeTopology(bytes: Uint8Array): Topology {
 export function readTableCopy(facts: Pick<NodeFacts, 'get'>): Topology | null {
   const bytes = facts.get(TABLE_FACT);
   return bytes === undefined ? null : decodeTopology(bytes);
-}
-
-/** host:port of the other members that a data directory names. */
-export function storedPeers(facts: Pick<NodeFacts, 'get'>): string[] {
-  const self = storedIdentity(facts)?.name;
-  const members = readTableCopy(facts)?.nodes.filter(({ state }) => state !== 'removed') ?? readFounded(facts)?.members ?? [];
-  return members.filter(({ name }) => name !== self).map(({ address }) => address);
 }
 
 /** Resolves when synced. */

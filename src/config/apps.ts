@@ -9,7 +9,8 @@ import {
   type AppEntries,
   type AppSettings,
 } from './apps-file.ts';
-import { isOpen, VARIABLES, type Config } from './config.ts';
+import { VARIABLES, type Config } from './config.ts';
+import { hasKeys } from './exposure.ts';
 import { isLoopback } from './hosts.ts';
 import { RELOAD_MS, Source } from './sources.ts';
 import { UPSTREAM_KEY, UPSTREAM_SETTINGS } from './upstream-settings.ts';
@@ -120,9 +121,9 @@ function keyIn(name: string, config: Config): string {
       `the key of ${field} must be visible ASCII characters, without spaces and quotes`,
     );
   }
-  if (isOpen(config) && !isLoopback(config.host)) {
+  if (!hasKeys(config) && !isLoopback(config.host)) {
     throw new Error(
-      `anyone who reaches ${config.host} could spend the key of ${field}. Set FASTPACA_API_KEY, or FASTPACA_HOST=127.0.0.1`,
+      `anyone who reaches ${config.host} could spend the key of ${field}. Set FASTPACA_API_KEY without FASTPACA_OPEN, or FASTPACA_HOST=127.0.0.1`,
     );
   }
   return key;

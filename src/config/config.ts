@@ -7,7 +7,7 @@ import { ArchiveSetupError, parseDatabase, postgresVariables, type ArchiveOption
 import { remoteProblem } from '../base/local-paths.ts';
 import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
-import { exposureOf } from './exposure.ts';
+import { exposureOf, hasKeys } from './exposure.ts';
 import { isLoopback } from './hosts.ts';
 import { readTraceSettings } from './trace-settings.ts';
 import { headerListProblem } from './upstream-headers.ts';
@@ -233,17 +233,12 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     throw new ConfigError('FASTPACA_EMBEDDING_MODEL', 'FASTPACA_EMBEDDING_MODEL needs the archive, which keeps the vectors. Set FASTPACA_ARCHIVER_ENABLED=true and DATABASE_URL.');
   }
   const keyed = endpointsOf(config.upstream).find(({ key }) => key !== null);
-  if ((keyed !== undefined || config.embedding?.key) && isOpen(config) && !isLoopback(host)) {
+  if ((keyed !== undefined || config.embedding?.key) && !hasKeys(config) && !isLoopback(host)) {
     const { key } = keyed === undefined ? EMBEDDING_SETTINGS : UPSTREAM_SETTINGS[keyed.api];
-    const message = `Anyone who reaches ${host} could spend ${key}. Set FASTPACA_API_KEY, or FASTPACA_HOST=127.0.0.1.`;
+    const message = `Anyone who reaches ${host} could spend ${key}. Set FASTPACA_API_KEY without FASTPACA_OPEN, or FASTPACA_HOST=127.0.0.1.`;
     throw new ConfigError('FASTPACA_API_KEY', message, key);
   }
   return config;
-}
-
-/** Whether the API asks for no credential. */
-export function isOpen({ apiKeys, keysFile, jwt }: Pick<Config, 'apiKeys' | 'keysFile' | 'jwt'>): boolean {
-  return apiKeys.length === 0 && keysFile === null && jwt === null;
 }
 
 function tokenModel(from: Reader): string {
@@ -299,8 +294,7 @@ function jwtConfig(from: Reader) {
       const message = "FASTPACA_JWT_AUDIENCE must be set where FASTPACA_JWT_JWKS is, or tokens for other applications would pass. Set it to the claim aud of your tokens, or accept all with FASTPACA_JWT_AUDIENCE='*'.";
       throw new ConfigError('FASTPACA_JWT_AUDIENCE', message, 'FASTPACA_JWT_JWKS');
     }
-    const isAnyAudience = from.given('FASTPACA_JWT_AUDIENCE') === '*';
-    return Object.freeze({ secrets, jwks, issuers, audiences: isAnyAudience ? null : audiences, ...mapping });
+    return Object.freeze({ secrets, jwks, issuers, audiences, ...mapping });
   }
   const needless = (['ISSUER', 'AUDIENCE', 'CONTEXTS', 'TENANT', 'USER', 'RIGHTS'] as const).find((name) => from.given(`FASTPACA_JWT_${name}`) !== null);
   if (needless !== undefined) throw missing('FASTPACA_JWT_JWKS', `FASTPACA_JWT_${needless}`);

@@ -10,10 +10,13 @@ import { hostOf, isLoopback } from './hosts.ts';
 export type Exposure = (typeof EXPOSURES)[number];
 export const EXPOSURES = ['credentials', 'loopback', 'open'] as const;
 
-interface AccessSettings {
+interface KeySettings {
   readonly apiKeys: readonly string[];
   readonly keysFile: string | null;
   readonly jwt: object | null;
+}
+
+interface AccessSettings extends KeySettings {
   readonly tls: { readonly clientAuth: 'none' | 'require' } | null;
   readonly open: boolean;
 }
@@ -27,10 +30,14 @@ interface Settings extends AccessSettings {
 export const BOTH_WAYS =
   'Require a key with `export FASTPACA_API_KEY=$(openssl rand -hex 24)`, or let everyone in with `export FASTPACA_OPEN=true`.';
 
-export function exposureOf({ apiKeys, keysFile, jwt, tls, open }: AccessSettings): Exposure {
-  const hasKeys = apiKeys.length > 0 || keysFile !== null || jwt !== null;
-  if (hasKeys || tls?.clientAuth === 'require') return 'credentials';
-  return open ? 'open' : 'loopback';
+/** Whether the API asks for a key or a JWT. */
+export function hasKeys({ apiKeys, keysFile, jwt }: KeySettings): boolean {
+  return apiKeys.length > 0 || keysFile !== null || jwt !== null;
+}
+
+export function exposureOf(settings: AccessSettings): Exposure {
+  if (hasKeys(settings) || settings.tls?.clientAuth === 'require') return 'credentials';
+  return settings.open ? 'open' : 'loopback';
 }
 
 /**
@@ -58,10 +65,10 @@ export function checkExposure(config: Settings, members: readonly string[] = [])
 
 /** For the greeting and `--check`. */
 export function describeExposure(config: Settings): string {
-  const { apiKeys, keysFile, jwt, host } = config;
+  const { jwt, host } = config;
   const exposure = exposureOf(config);
   if (exposure === 'loopback') return 'this machine only, without an API key';
   if (exposure === 'open') return `anyone who reaches ${host}, without an API key (FASTPACA_OPEN)`;
   if (jwt !== null) return 'with an API key or a JWT';
-  return apiKeys.length > 0 || keysFile !== null ? 'with an API key' : 'with a client certificate';
+  return hasKeys(config) ? 'with an API key' : 'with a client certificate';
 }

@@ -51,7 +51,8 @@ export class Listener {
       if (!connection.destroyed) this.accept(connection);
     }
     while (this.sockets.length < Math.max(SOCKETS, this.hosts.length)) {
-      const shared = { host: this.hosts[this.sockets.length % this.hosts.length], port: this.port, reusePort: SOCKETS > 1 };
+      const next = this.hosts[this.sockets.length % this.hosts.length];
+      const shared = { host: next, port: this.port, reusePort: SOCKETS > 1 };
       const socket = createServer({ allowHalfOpen: true, noDelay: true, pauseOnConnect: true }, (connection) => this.accept(connection));
       this.sockets.push(socket);
       await once(socket.listen(shared), 'listening');

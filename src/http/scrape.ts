@@ -1,7 +1,7 @@
 /** Decides which series a scrape of /metrics gets. */
 import type { FastifyRequest } from 'fastify';
 import { ApiError } from '../base/errors.ts';
-import { isOpen } from '../config/config.ts';
+import { hasKeys } from '../config/exposure.ts';
 import { bearerOf, hasToken, type PageGuard } from './hooks/guards.ts';
 import type { RouteDeps } from './operation.ts';
 
@@ -25,5 +25,5 @@ export async function scrape(
   }
   pages.check(request);
   const all = await metrics.registry.metrics();
-  return isOpen(config) ? all : all.replace(PRIVATE_SERIES, '');
+  return hasKeys(config) ? all.replace(PRIVATE_SERIES, '') : all;
 }

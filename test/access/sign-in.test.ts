@@ -156,7 +156,9 @@ test('the audience is aud, else client_id, else azp', async (t) => {
 test('a key set needs an audience, and only a lone * accepts every one', async (t) => {
   const keySet = { FASTPACA_JWT_JWKS: 'keys.json' };
   assert.throws(() => loadConfig(keySet), /FASTPACA_JWT_AUDIENCE must be set.*='\*'/);
-  assert.equal(loadConfig({ ...keySet, FASTPACA_JWT_AUDIENCE: '*' }).jwt?.audiences, null);
+  loadConfig({ ...keySet, FASTPACA_JWT_AUDIENCE: '*' });
+  const any = await open(t, { AUDIENCE: '*', CONTEXTS: '*' });
+  assert.equal((await any({ aud: 'other' })).via, 'jwt');
   const listed = await open(t, { AUDIENCE: 'web,*', CONTEXTS: '*' });
   assert.equal((await listed({ aud: 'other' })).error, 'unauthorized');
 });
@@ -192,7 +194,7 @@ test('a setting that cannot mean what it seems to stops the start', async () => 
 test('doubtful settings get a warning', () => {
   const warnings = (settings: Settings) => jwtWarnings(loadConfig(envOf(settings)).jwt).join();
   assert.equal(warnings({ AUDIENCE: 'a, b', CONTEXTS: '*' }), '');
-  assert.match(warnings({}), /CONTEXTS is not set.*refused/);
+  assert.match(warnings({}), /AUDIENCE is not set.*CONTEXTS is not set.*refused/);
   assert.match(warnings({ AUDIENCE: 'a b' }), /"a b": a list needs commas/);
   assert.match(warnings({ SECRET: 's'.repeat(31) }), /shorter than 32/);
   assert.doesNotMatch(warnings({ SECRET: 's'.repeat(32) }), /shorter/);

@@ -39,10 +39,17 @@ describe('the server\'s command line', () => {
   test('--check names the host of --upstream, and refuses its key on an open port', async () => {
     const args = ['--check', '--upstream', 'http://127.0.0.1:1/v1?key=hunter2'];
     const env = { FASTPACA_UPSTREAM_KEY: 'hunter2' };
-    const [good, open] = await Promise.all([server([...args, '--host', '127.0.0.1'], env), server([...args, '--host', '0.0.0.0'], env)]);
+    const [good, open] = await Promise.all([server([...args, '--host', '127.0.0.1'], env), server([...args, '--open'], env)]);
     assert.match(good.out, /^note: the upstream is http:\/\/127\.0\.0\.1:1; it was not called$/m);
     assert.match(open.err, /^fastpaca: .*FASTPACA_UPSTREAM_KEY.*\n$/);
     assert.deepEqual([good.code, open.code, JSON.stringify([good, open]).includes('hunter2')], [0, 1, false]);
+  });
+
+  test('--check says who may reach the node, and refuses a network without a key', async () => {
+    assert.match((await server(['--check'], {})).out, /^note: access: this machine only/m);
+    assert.match((await server(['--check', '--open'], {})).out, /^note: access: anyone who reaches 0\.0\.0\.0/m);
+    const { code, err } = await server(['--check', '--host', '0.0.0.0'], {});
+    assert.deepEqual([code, /has no key.*FASTPACA_OPEN=true/.test(err)], [1, true]);
   });
 
   test('--check accepts the upstream echo', async () => {
@@ -54,7 +61,7 @@ describe('the server\'s command line', () => {
   test('--check verifies the TLS files and the name in the certificate', async () => {
     const authority = await Authority.create(directory, 'authority');
     const pair = await authority.issue('node', { names: 'DNS:node-1.example' });
-    const env = { FASTPACA_TLS_CERT: pair.cert, FASTPACA_TLS_KEY: pair.key, FASTPACA_TLS_CA: authority.cert };
+    const env = { FASTPACA_TLS_CERT: pair.cert, FASTPACA_TLS_KEY: pair.key, FASTPACA_TLS_CA: authority.cert, FASTPACA_OPEN: 'true' };
     const good = await server(['--check'], { ...env, FASTPACA_CLUSTER_SEED: 'seed:1', FASTPACA_ADVERTISE: 'node-1.example:4000' });
     assert.deepEqual([good.code, good.err], [0, '']);
     assert.match(good.out, /is for DNS:node-1\.example and ends at .*\n(.*\n)*ok\n$/);

@@ -14,11 +14,16 @@ const ALL_WELL = /^All 1 groups have a leader/m;
 const DISK_REMEDY = /Look for other users of the disk/;
 
 /** Runs both commands. `changes`: how each node differs from a sound one. */
-async function reportsOf(t: TestContext, changes: Record<string, object>) {
+async function reportsOf(
+  t: TestContext,
+  changes: Record<string, object>,
+  exposure = 'credentials',
+) {
   const answers: Record<string, object> = {
     '/v1/access': { rights: ['admin'], prefixes: [], operator: true, tenant: null },
     '/v1/cluster': {
       cluster_id: 'c',
+      exposure,
       nodes: NAMES.map((id) => ({ id, address: 'host', ...SOUND, lag: null, ...changes[id] })),
       groups: [{ id: 0, leader: 'n1', replicas: NAMES }],
       moves: [],
@@ -89,4 +94,10 @@ test('a node of 0.4.0 reports no lag, but its slow disk fails the doctor', async
   const { status, doctor } = await reportsOf(t, { n1: old, n2: old, n3: { ...old, ...SLOW } });
   assert.match(status, /^The disk of n3 is slow\./m);
   assert.equal(doctor.code, 1);
+});
+
+test('the doctor names an open node, and says how to close it', async (t) => {
+  const { doctor } = await reportsOf(t, {}, 'open');
+  assert.match(doctor.err, /Anyone who reaches this node.*FASTPACA_OPEN.*FASTPACA_API_KEY/);
+  assert.equal(doctor.code, 0);
 });

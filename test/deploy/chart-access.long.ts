@@ -8,7 +8,8 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { parse, stringify } from 'yaml';
 import { limitsOf } from '../../src/config/access-settings.ts';
-import { isOpen, loadConfig, type Config } from '../../src/config/config.ts';
+import { loadConfig, type Config } from '../../src/config/config.ts';
+import { exposureOf } from '../../src/config/exposure.ts';
 import {
   CHART,
   HELM,
@@ -86,7 +87,11 @@ test('the notes call a release open exactly if its nodes are', async (t) => {
     const notes = stdout.slice(stdout.indexOf('NOTES:'));
     assert.equal(notes.includes('everyone who reaches'), open, value);
     assert.equal(notes.includes('authorization: Bearer'), !open, value);
-    assert.equal(isOpen(configOf(await render({ set: [set] }))), open, value);
+    assert.equal(
+      exposureOf(configOf(await render({ set: [set] }))),
+      open ? 'open' : 'credentials',
+      value,
+    );
   }
 });
 

@@ -146,6 +146,8 @@ test('an upgrade of a cluster without keys halts at the first node, and goes on 
       assert.deepEqual(await once(hosts.start(at, settings, SERVER), 'close'), [2, null]);
       await write(1);
     }
+    const check = hosts.start(at, ON_HOST, [...SERVER, '--check']);
+    assert.deepEqual(await once(check, 'close'), [1, null]);
     hosts.start(at, { ...env, FASTPACA_API_KEY: KEY }, SERVER);
     await until('the upgraded node', () => hosts.call(at, '/health/ready').status === 200);
     await write(at);

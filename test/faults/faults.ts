@@ -524,7 +524,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     from: 'this.#isFounded = true;',
     to: '',
     file: 'test/transport/channel.test.ts',
-    test: 'without a secret anyone may found; afterwards the minted key is demanded, beside a secret that is set later',
+    test: 'without a secret anyone may connect before the founding; afterwards the minted key is demanded, beside a secret that is set later',
   },
   'keep-old-sums': {
     source: 'src/catalog/indexes/index-batch.ts',

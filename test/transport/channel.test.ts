@@ -31,7 +31,7 @@ function portOf(server: { address(): AddressInfo | string | null }): number {
 /** A node's port with nothing behind it but an answer that names the node. */
 async function place(name: string, keys: PeerKeys): Promise<Place> {
   const door = new PeerDoor(keys, () => place.refused++);
-  door.createServer((_request, response) => response.end(name));
+  door.createServer((_request, response) => response.end(name)).on('upgrade', (_request, socket) => socket.end('HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n'));
   const server: Server = createServer((_request, response) => response.writeHead(404).end());
   server.on('upgrade', (request, socket, head) => door.handleUpgrade(request, socket, head));
   await listen(server);
@@ -71,7 +71,7 @@ test('two nodes connect if their lists of secrets overlap', async () => {
   }
 });
 
-test('without a secret anyone may found; afterwards the minted key is demanded, beside a secret that is set later', async () => {
+test('without a secret anyone may connect before the founding; afterwards the minted key is demanded, beside a secret that is set later', async () => {
   const keys = new PeerKeys([]);
   const { port } = await place('b', keys);
   const member = new PeerKeys([]);
@@ -82,6 +82,20 @@ test('without a secret anyone may found; afterwards the minted key is demanded, 
   const later = new PeerKeys(['secret']);
   later.setFounded('minted');
   assert.equal(await ask(port, later), 'b');
+});
+
+test('a connection from before the founding does not outlive it', async (t) => {
+  const keys = new PeerKeys([]);
+  const { port } = await place('b', keys);
+  const connect = new PeerDialer(new PeerKeys([]), null).connector(1000);
+  const [asking, upgrading] = [0, 1].map(() => new Client(`http://127.0.0.1:${port}`, { connect }));
+  for (const client of [asking, upgrading]) {
+    t.after(() => client?.destroy());
+    assert.equal(await (await client?.request({ method: 'GET', path: '/' }))?.body.text(), 'b');
+  }
+  keys.setFounded('minted');
+  await assert.rejects(async () => asking?.request({ method: 'GET', path: '/' }), { code: 'UND_ERR_SOCKET' });
+  await assert.rejects(async () => upgrading?.upgrade({ path: '/' }), { code: 'UND_ERR_SOCKET' });
 });
 
 test('a session from before the founding does not outlive it', async () => {

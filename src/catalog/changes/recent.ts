@@ -52,7 +52,6 @@ export class RecentChanges {
   }
 
   #of(group: number, from: number): GroupChanges {
-    const changes = this.#groups.getOrInsert(group, { from, log: [] });
-    return changes;
+    return this.#groups.getOrInsertComputed(group, () => ({ from, log: [] }));
   }
 }

@@ -78,7 +78,7 @@ export class ChatAccumulator implements Accumulator {
   }
 
   #choiceAt(index: number): OpenChoice {
-    return this.#choices.getOrInsertComputed(index, () => newChoice());
+    return this.#choices.getOrInsertComputed(index, newChoice);
   }
 }
 

@@ -77,7 +77,7 @@ export class Sender {
 
 /** The upstream's own words would blame the program's key, which it never got. */
 function explainWithheldKey(answer: UpstreamAnswer): UpstreamAnswer {
-  if (answer.status !== 401 && answer.status !== 403) return answer;
+  if (answer.status !== 401) return answer;
   const message =
     "The upstream got no key, because this node passes a key for Anthropic's API only to FASTPACA_ANTHROPIC_URL. " +
     'Set that variable to the server that may have the key.';
