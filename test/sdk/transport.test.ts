@@ -3,12 +3,14 @@ import assert from 'node:assert/strict';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import {
   createServer,
   type IncomingMessage,
   type RequestListener,
   type ServerResponse,
 } from 'node:http';
+import { createSecureServer } from 'node:http2';
 import { after, describe, test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -17,6 +19,8 @@ import { brotliCompressSync, deflateSync, gzipSync } from 'node:zlib';
 import { Agent, getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
 import { quicken } from '../../sdk/src/client/quicken.ts';
 import { createClient, type ClientOptions, type FastpacaError } from '../../sdk/src/index.ts';
+import { newDirectory } from '../storage/stores.ts';
+import { Authority } from '../support/certificates.ts';
 import { listen } from '../support/ports.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
@@ -113,6 +117,20 @@ test('a wrapper with the name of fetch keeps its calls, also if it is older than
 test('a Node with another major version of undici keeps its dispatcher, and uses fetch', async () => {
   const other = "Object.defineProperty(process.versions, 'undici', { value: '9.0.0' });";
   assert.deepEqual(await waysOfProgram(other), [true, true]);
+});
+
+test('undici declines HTTP/2, whose calls hang behind a stream when a proxy is reloaded', async (t) => {
+  const authority = await Authority.create(newDirectory(), 'authority');
+  const pair = await authority.issue('proxy');
+  const [ca, cert, key] = [authority.cert, pair.cert, pair.key].map((path) => readFileSync(path));
+  const proxy = createSecureServer({ cert, key, allowHTTP1: true }, ({ httpVersion }, response) => {
+    response.writeHead(200, JSON_TYPE).end(JSON.stringify(httpVersion));
+  });
+  const [before, agent] = [getGlobalDispatcher(), new Agent({ connect: { ca } })];
+  t.after(() => agent.destroy().then(() => proxy.close()));
+  t.after(() => setGlobalDispatcher(before));
+  setGlobalDispatcher(agent);
+  assert.equal(await get('/any', { baseUrl: `https://127.0.0.1:${await listen(proxy)}` }), '1.1');
 });
 
 test("the proxy of Node's environment gets the calls through undici", async (t) => {
