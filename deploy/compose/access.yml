@@ -2,7 +2,7 @@
 # uid 10001 must be able to read. Each node writes its trail to /data/audit.jsonl. Prometheus then gets the
 # series for the alerts and the dashboard, but none of tenants, applications or conversations.
 #
-#   echo "POSTGRES_PASSWORD=$(openssl rand -hex 24)" >> .env     # once, before the first start
+#   echo "POSTGRES_PASSWORD=$(openssl rand -hex 24)" >> .env     # once; for an existing volume, see CHANGELOG.md
 #   KEYS_DIR=/etc/fastpaca/keys docker compose -f docker-compose.yml -f deploy/compose/access.yml up --build --wait
 
 x-node: &node

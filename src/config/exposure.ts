@@ -55,11 +55,10 @@ export function checkExposure(config: Settings, members: readonly string[] = [])
   for (const [source, hosts] of Object.entries(addresses)) {
     const outside = hosts.find((host) => !isLoopback(host));
     if (outside === undefined) continue;
-    throw new StartError(
-      `This node has no key, and ${source} names ${outside}, so other machines could read and erase all conversations. ` +
-        `${BOTH_WAYS} With docker run, also pass -e and the variable's name. ` +
-        'To serve only this machine, name no address but 127.0.0.1.',
-    );
+    const danger = `This node has no key, and ${source} names ${outside}, so other machines could read and erase all conversations.`;
+    const docker = "With docker run, also pass -e and the variable's name.";
+    const local = source.startsWith('FASTPACA_') ? ' Or name only 127.0.0.1 there.' : '';
+    throw new StartError(`${danger} ${BOTH_WAYS} ${docker}${local}`);
   }
 }
 

@@ -237,7 +237,7 @@ test('a refusal says whether the token is invalid, or lacks a right', async (t) 
     (await ask(credential, 'GET /contexts/c')).headers['www-authenticate'];
   assert.equal(await challenge(null), 'Bearer');
   assert.equal(await challenge(await jwt({ exp: 1 })), 'Bearer error="invalid_token"');
-  assert.equal(await challenge(await jwt({})), 'Bearer error="insufficient_scope"');
+  assert.equal(await challenge(await jwt({ contexts: '*' })), 'Bearer error="insufficient_scope"');
 });
 
 test('CORS follows the token, and a forged one opens nothing', async (t) => {

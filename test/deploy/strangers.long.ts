@@ -58,6 +58,7 @@ test("the README's command serves its own machine by IPv4 and IPv6, and no other
   const url = 'http://[::1]:4000/v1/contexts/a/messages';
   assert.equal(hosts.callOn(0, url, ...said('Hi')).status, 201);
   assert.equal(hosts.callOn(0, url, '--header', 'x-forwarded-for: 192.0.2.20').status, 401);
+  assert.equal(hosts.callOn(0, url, '--http1.0').status, 401, 'as nginx without settings calls');
 });
 
 test('the local cluster serves only its own machine', async (t) => {

@@ -18,7 +18,13 @@ const TENANTS = ['follow', 'people', 'acme', 'other', 'limited', 'revoked', 'roo
 const cluster = await GuardedCluster.start(
   NODES.length,
   Object.fromEntries(TENANTS.map((tenant) => [tenant, { tenant, rights }])),
-  { env: { FASTPACA_JWT_SECRET: SECRET, FASTPACA_TENANT_LIMITS: 'limited.streams=2' } },
+  {
+    env: {
+      FASTPACA_JWT_SECRET: SECRET,
+      FASTPACA_JWT_CONTEXTS: '*',
+      FASTPACA_TENANT_LIMITS: 'limited.streams=2',
+    },
+  },
 );
 after(() => cluster.stop());
 

@@ -82,5 +82,6 @@ function explainWithheldKey(answer: UpstreamAnswer): UpstreamAnswer {
     "The upstream got no key, because this node passes a key for Anthropic's API only to FASTPACA_ANTHROPIC_URL. " +
     'Set that variable to the server that may have the key.';
   const text = JSON.stringify({ type: 'error', error: { type: 'authentication_error', message } });
-  return { ...answer, text, headers: { ...answer.headers, 'content-type': 'application/json' } };
+  const headers = { 'content-type': 'application/json', 'x-should-retry': 'false' };
+  return { ...answer, text, headers };
 }

@@ -19,6 +19,7 @@ import { isMcpUrl } from './rights.ts';
 /** Domains that nobody can register: RFC 6761, 6762, 8375 and 9476, ICANN's resolution on .internal, and Kubernetes. */
 const PRIVATE_DOMAINS = ['localhost', 'local', 'internal', 'home.arpa', 'test', 'alt', 'svc', 'lan', 'corp', 'home'];
 const HOST = /^(\[[^\]]*\]|[^:]*)(?::\d*)?$/;
+const FORWARDING_HEADERS = ['forwarded', 'x-forwarded-for', 'x-real-ip'];
 const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
 
 type AccessConfig = Pick<Config, 'allowedHosts' | 'corsOrigins' | 'advertise' | 'clusterSeeds' | 'tls'>;
@@ -102,10 +103,15 @@ export function requireCertificates(app: FastifyInstance, tls: NodeTls): void {
 /** For a node that serves only its own machine, where a proxy or tunnel would let others in. */
 export function refuseForwarded(app: FastifyInstance): void {
   app.addHook('onRequest', checking((request) => {
-    const { forwarded, 'x-forwarded-for': forwardedFor, 'x-real-ip': realIp } = request.headers;
-    if ((forwarded ?? forwardedFor ?? realIp) === undefined || isProbe(request)) return;
-    throw new ApiError('unauthorized', `This node has no key, so it refuses calls through a proxy. ${BOTH_WAYS} Then restart it.`);
+    if (!isForwarded(request) || isProbe(request)) return;
+    throw new ApiError('unauthorized', `This node has no key, so it refuses calls through a proxy, and in HTTP/1.0 as nginx sends them. ${BOTH_WAYS} Then restart it.`);
   }));
+}
+
+function isForwarded({ headers, raw }: FastifyRequest): boolean {
+  // A bare proxy_pass of nginx adds no header. It shows only by HTTP/1.0 with a Host.
+  if (raw.httpVersion === '1.0' && headers.host !== undefined) return true;
+  return FORWARDING_HEADERS.some((name) => name in headers);
 }
 
 /** Tells probes from clients by the registered path, which no spelling of a URL can change. */
