@@ -272,3 +272,22 @@ describe('edits', () => {
     assert.equal(rows.head.version, version + 2);
   });
 });
+
+it('an upsert reads a stored row through as many calls after many edits as after few', (t) => {
+  const { stackTraceLimit } = Error;
+  t.after(() => (Error.stackTraceLimit = stackTraceLimit));
+  Error.stackTraceLimit = Infinity;
+  const deepestRead = (count: number): number => {
+    const saying = (words: string) => Array.from({ length: count }, (_, i) => withId(`m${i}`, message('user', [text(words)])));
+    const rows = created({}, saying('before'));
+    const get = rows.get.bind(rows);
+    let deepest = 0;
+    rows.get = (...name) => {
+      deepest = Math.max(deepest, new Error().stack?.split('\n').length ?? 0);
+      return get(...name);
+    };
+    assert.equal(codeOf(rows.run(append(saying('after'), { upsert: true })).reply), 'ok');
+    return deepest;
+  };
+  assert.equal(deepestRead(60), deepestRead(6));
+});

@@ -34,7 +34,7 @@ import { cutBySummary, withoutNext } from './summarise.ts';
 import { minus, withRange } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { shrunkResults, tokensShownOf } from '../window/shrink-results.ts';
-import type { Write } from '../records/tables.ts';
+import type { Rows, Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCut, taskRules } from '../records/window-history.ts';
 import { RowSource, withWrites } from '../window/window-items.ts';
@@ -87,9 +87,12 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   const steps: Step[] = [];
   const hot = new HotRows(target);
   let now: Target = { ...target, rows: hot };
+  const { get, add } = withWrites(hot, []);
+  const rows: Rows = { get, header: () => now.header, config: (id) => hot.config(id), ids: (id) => hot.ids(id) };
   const take = (step: Step): void => {
     steps.push(step);
-    now = afterStep(now, step);
+    add(step.writes);
+    now = { ...target, header: step.header, rows };
   };
   if (command.rewindTo !== -1) take(rewind(now, command.rewindTo));
   if (command.erase) take(eraseAfter(now, command.rewindTo));

@@ -64,11 +64,21 @@ export class WindowItem {
 
 type RowReader = Pick<Rows, 'get'>;
 
+interface Overlay extends RowReader {
+  /** Adds later writes. A read costs the same after any number of them. */
+  add(writes: readonly Write[]): void;
+}
+
 /** `rows` with the writes of the command at work, which are not stored yet. */
-export function withWrites(rows: RowReader, writes: readonly Write[]): RowReader {
+export function withWrites(rows: RowReader, writes: readonly Write[]): Overlay {
   const nameOf = (table: Table, key: RowKey): string => `${table} ${key}`;
-  const written = new Map(writes.map(({ table, key, value }) => [nameOf(table, key), value]));
+  const written = new Map<string, Write['value']>();
+  const add = (later: readonly Write[]): void => {
+    for (const { table, key, value } of later) written.set(nameOf(table, key), value);
+  };
+  add(writes);
   return {
+    add,
     get(table, context, key) {
       const value = written.get(nameOf(table, key));
       return value === undefined ? rows.get(table, context, key) : (value ?? undefined);
