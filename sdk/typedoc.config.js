@@ -65,8 +65,7 @@ function load(app) {
 export default {
   name: 'JavaScript client reference',
   entryPoints: ['src/index.ts'],
-  // TypeDoc's compiler is older than the client's, and lacks its newest libraries.
-  compilerOptions: { lib: ['esnext', 'dom', 'dom.asynciterable'] },
+  tsconfig: 'tsconfig.typedoc.json',
   skipErrorChecking: true,
   plugin: ['typedoc-plugin-markdown', load],
   theme: 'reference',

@@ -102,15 +102,14 @@ test('tokens for another application are refused', async () => {
   }
 });
 
-test("without a limit, the provider's users are refused and its clients are not", async (t) => {
+test("without a limit, the provider's users are refused and so are its clients", async (t) => {
   const audience = { FASTPACA_JWT_AUDIENCE: `${STORE},web`, FASTPACA_JWT_RIGHTS: 'read' };
   const { app } = await startApp({ ...issuer, ...audience });
   t.after(() => app.close());
   const access = async (token = '') =>
     (await app.inject({ url: '/v1/access', headers: bearer(token) })).json();
-  for (const token of [first.token, (await provider.signIn('ada'))['id_token']]) {
+  const machine = (await provider.machine())['access_token'];
+  for (const token of [first.token, (await provider.signIn('ada'))['id_token'], machine]) {
     assert.match((await access(token)).message, /FASTPACA_JWT_CONTEXTS/);
   }
-  const { contexts, rights } = await access((await provider.machine())['access_token']);
-  assert.deepEqual([contexts, rights], [['*'], ['read']]);
 });
