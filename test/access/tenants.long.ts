@@ -233,7 +233,8 @@ test('requests, bytes and streams of a tenant are limited', async () => {
   await fill(as('quiet'), 'c');
   const [url, headers] = [streamUrl(cluster.url(), 'c'), bearer(keyOf('quiet'))];
   assert.equal((await refusal(streamUrl(cluster.url(), 'none'), headers)).status, 404);
-  const scraped = async () => (await call(`${cluster.url()}/metrics`)).text;
+  const scraped = async () =>
+    (await call(`${cluster.url()}/metrics`, 'GET', undefined, bearer(OPERATOR))).text;
   const closed = async () => (await scraped()).includes('streams_open{tenant="quiet"} 0');
   await until('the refused stream to end', closed);
   const stream = await StreamClient.open(url, headers);

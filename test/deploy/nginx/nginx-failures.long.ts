@@ -53,6 +53,7 @@ test('an EventSource survives 503, 502 and 504 and misses nothing; other clients
   t.after(() => site.close());
   const origin = `http://127.0.0.1:${pagePort}`;
   const cluster = await ClusterProcesses.start(3, {
+    FASTPACA_OPEN: 'true',
     FASTPACA_CORS_ORIGINS: origin,
     FASTPACA_REQUEST_TIMEOUT_MS: '2000',
   });

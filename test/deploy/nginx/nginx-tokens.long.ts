@@ -64,6 +64,6 @@ test('preflights and tokens pass, and no log has a token, also while the nodes a
   await ask(`${context}/attachments/f?access_token=${token}`, { referer: stream });
   const log = (name: string): string => readFileSync(join(cluster.dir, name), 'utf8');
   await until('the last log line', () => /attachments\/f.* 502 /.test(log('access.log')));
-  assert.match(log('access.log'), /"GET \/v1\/contexts\/a\/stream HTTP\/1.1" 401 /);
+  assert.match(log('access.log'), /"GET \/v1\/contexts\/a\/stream HTTP\/2.0" 401 /);
   for (const name of ['access.log', 'error.log']) assert.ok(!log(name).includes(token), name);
 });

@@ -22,7 +22,7 @@ const JSON_TYPE = { 'content-type': 'application/json' };
 
 test('appends, events and WebSocket pass through, dead nodes are skipped, and peer and metrics paths are blocked', async (t) => {
   const model = await startModel();
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: model.url });
+  const cluster = await ClusterProcesses.start(1, { FASTPACA_OPEN: 'true', FASTPACA_UPSTREAM_URL: model.url });
   t.after(() => cluster.stop());
   // One of the nodes is not there.
   const port = await startNginx(t, { nodes: [await freePort(), cluster.node(0).port, cluster.node(0).port] });

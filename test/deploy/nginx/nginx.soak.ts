@@ -10,7 +10,7 @@ import { startNginx } from './nginx.ts';
 const PINGS = 5;
 
 test('every kind of stream survives silence', async (t) => {
-  const cluster = await ClusterProcesses.start(1);
+  const cluster = await ClusterProcesses.start(1, { FASTPACA_OPEN: 'true' });
   t.after(() => cluster.stop());
   const node = cluster.node(0);
   const port = await startNginx(t, { nodes: [node.port, node.port, node.port] });

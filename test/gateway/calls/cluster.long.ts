@@ -335,7 +335,7 @@ test('a call has one audit line, one count and a span, and none of them has a ke
     ],
   );
   assert.ok(lines.every(({ details }) => details.model === 'gpt-4o'));
-  const { text: metrics } = await call(`${third.url}/metrics`);
+  const { text: metrics } = await call(`${third.url}/metrics`, 'GET', undefined, bearer(OPERATOR));
   const counts = metrics.matchAll(/^fastpaca_tenant_requests_total{tenant="b".*} (\d+)$/gm);
   assert.equal(
     [...counts].reduce((sum, [, count]) => sum + Number(count), 0),
@@ -437,7 +437,9 @@ test('after a node is killed during an answer, each retry leaves one question an
   await until('the expiry', async () => (await records('given-up'))[0]?.['status'] === 'lost');
   // The dead node cannot count its four calls.
   const lost = /^fastpaca_model_calls_total{.*status="lost"} (\d+)$/gm;
-  const scrapes = await Promise.all([second, third].map((each) => call(`${each.url}/metrics`)));
+  const scrapes = await Promise.all(
+    [second, third].map((each) => call(`${each.url}/metrics`, 'GET', undefined, bearer(OPERATOR))),
+  );
   const counts = scrapes.flatMap(({ text }) => [...text.matchAll(lost)].map(([, n]) => Number(n)));
   assert.equal(
     counts.reduce((sum, count) => sum + count),
