@@ -29,7 +29,7 @@ describe('the packed client', () => {
   test('needs no other package', async (t) => {
     const dir = join(app, 'node_modules/@fastpaca/client');
     const { dependencies, engines, exports }: { dependencies?: object; engines: object; exports: object } = JSON.parse(await readFile(join(dir, 'package.json'), 'utf8'));
-    assert.deepEqual([dependencies, engines], [undefined, { node: '>=20' }]);
+    assert.deepEqual([dependencies, engines], [undefined, { node: '>=26' }]);
     const adapters = Object.keys(exports).filter((path) => path !== '.' && !path.endsWith('.json')).map((path) => `${path.slice(2)}.js`);
     const codeOf = async (names: readonly string[]): Promise<string> => (await Promise.all(names.map((name) => readFile(join(dir, 'dist', name), 'utf8')))).join('');
     const modulesOf = async (entry: string): Promise<string[]> => {
