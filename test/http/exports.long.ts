@@ -72,7 +72,7 @@ test('a failure in the middle ends the connection without the last chunk', async
 });
 
 test('without chunks, a failure in the middle resets the connection', async (t) => {
-  const { port, store } = await listening(t);
+  const { port, store } = await listening(t, { FASTPACA_OPEN: 'true' });
   store.slices = async function* () {
     yield Buffer.from('{"seq":1}\n');
     await delay(20);
