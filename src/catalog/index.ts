@@ -14,7 +14,7 @@ export type { Bookmark, Followed, Place } from './changes/feed-cursor.ts';
 export { type Answer, Changes, type ChangesPage, renderChange } from './changes/changes.ts';
 export { RecentChanges } from './changes/recent.ts';
 export { ReaderIndex } from './changes/reader-index.ts';
-export type { ChangesQuery, LiveGroup } from './changes/replica-changes.ts';
+export type { ChangesQuery, LiveGroup, Person } from './changes/replica-changes.ts';
 export { type Change, type LiveChange, reportOf } from './changes/report.ts';
 export { eraseFamily } from './erase-family.ts';
 export { Indexes } from './indexes/indexes.ts';

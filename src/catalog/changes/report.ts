@@ -21,6 +21,8 @@ export interface Facts extends Change {
 
 export interface LiveChange extends Facts {
   readonly index: number;
+  /** Of its authors, the facts have only the people that the read has named. */
+  readonly isLargeRoom?: true;
 }
 
 /** A reader's view of a context in its scope. */

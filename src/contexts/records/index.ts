@@ -46,7 +46,13 @@ export {
 } from './past-messages.ts';
 export { isReasoning, tagged, tagsOf } from './part-tags.ts';
 export * from './metadata-index.ts';
-export { decodeTracedAuthor, personInKey, readAuthor, tracesOf } from './people/authors.ts';
+export {
+  authorKey,
+  decodeTracedAuthor,
+  personInKey,
+  readAuthor,
+  tracesOf,
+} from './people/authors.ts';
 export { shareOf, type Share } from './people/what-an-erasure-takes.ts';
 export { departedHashes, hasOutdatedDepartures } from './people/departures.ts';
 export { leftoversTerm } from './people/leftovers.ts';

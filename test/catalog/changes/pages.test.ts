@@ -119,7 +119,9 @@ for (const error of [new VoidRowsError(), new RangeError('group 0 is not on this
       site.removed.clear();
       const groups: number[] = [];
       const wanted = bookmark.places.map((place, group) => ({ group, place }));
-      await site.nodes[node].live(wanted, (some) => groups.push(...some.map(({ group }) => group)));
+      await site.nodes[node].live(wanted, new Set(), (some) =>
+        groups.push(...some.map(({ group }) => group)),
+      );
       assert.deepEqual([groups.includes(0), groups.length], [false, GROUP_COUNT - 1]);
     }
   });

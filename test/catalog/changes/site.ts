@@ -62,7 +62,9 @@ export class Site {
   /** Further hosts of every group, which are asked before the other node. */
   readonly firstHosts: string[] = [];
   /** Work of both nodes. A visit is any read of a replica, of its rows or of its indexes. */
-  readonly counts = { barriers: 0, visits: 0 };
+  readonly counts = { barriers: 0, visits: 0, rows: 0 };
+  /** Runs before each request between the nodes is answered. */
+  beforeReply = async (_answer: Uint8Array): Promise<void> => undefined;
   /** Runs in each barrier. */
   duringBarrier = async (_group: number): Promise<void> => undefined;
   /** The node that hosts all groups; null: each hosts half. */
@@ -158,10 +160,17 @@ export class Site {
     };
     return new Changes({
       rows: {
-        get: (group, ...row) => visit(isUsed(group) ? storage.get(group, ...row) : undefined),
+        get: (group, ...row) => {
+          this.counts.rows++;
+          return visit(isUsed(group) ? storage.get(group, ...row) : undefined);
+        },
         contexts: async (group, range) => (isUsed(group) ? storage.contexts(group, range) : []),
         contextsOfTerm: (...read) => storage.contextsOfTerm(...read),
-        keys: (...read) => visit(storage.keys(...read)),
+        keys: async (...read) => {
+          const keys = await visit(storage.keys(...read));
+          this.counts.rows += keys.length;
+          return keys;
+        },
       },
       indexes: { update: (groups) => this.indexes.update(groups.map(visit)) },
       recent: this.recent,
@@ -194,7 +203,8 @@ export class Site {
       request: (...[node, kind, body, , done]) => {
         if (this.hanging.has(node)) return void this.unanswered++;
         const handler = this.#handlers.get(`${node} ${kind}`) ?? assert.fail();
-        const reply = (answer: Uint8Array): void => done(null, answer);
+        const reply = (answer: Uint8Array): void =>
+          void this.beforeReply(answer).then(() => done(null, answer));
         void handler(body, reply)?.then(reply, (error: unknown) => {
           // A closed stream's last page may still be reading when the test closes the database.
           if (!this.#isClosed) throw error;

@@ -39,12 +39,12 @@ const AUTHOR_ROW = row(AUTHOR);
 type Source = Pick<Rows, 'get'>;
 
 /** The person's id as a JSON string. That escapes control characters, which keys cannot contain. */
-function keyOf(person: string): string {
+export function authorKey(person: string): string {
   return JSON.stringify(person);
 }
 
 export function readAuthor(rows: Source, context: string, person: string): Author | null {
-  return AUTHOR_ROW.decode(rows.get('author', context, keyOf(person)));
+  return AUTHOR_ROW.decode(rows.get('author', context, authorKey(person)));
 }
 
 /** The person id in an `author` key; '' for the key of a leftovers row (leftovers.ts). */
@@ -84,7 +84,7 @@ export function authorWrites(
   { context, person }: { readonly context: string; readonly person: string },
   author: Author,
 ): Write[] {
-  return authorRowWrites(rows, { context, key: keyOf(person) }, author);
+  return authorRowWrites(rows, { context, key: authorKey(person) }, author);
 }
 
 export function authorRowWrites(
@@ -103,7 +103,7 @@ export function authorRowIndexing(rows: Source, context: string, key: RowKey): W
 }
 
 export function authorRemoval(rows: Source, context: string, person: string): Write[] {
-  return authorRowRemoval(rows, context, keyOf(person));
+  return authorRowRemoval(rows, context, authorKey(person));
 }
 
 export function authorRowRemoval(rows: Source, context: string, key: RowKey): Write[] {
