@@ -33,6 +33,11 @@ export class Proposals {
     return this.#count;
   }
 
+  /** The term of the last entry that was applied here since the start. */
+  get appliedTerm(): number {
+    return this.#appliedTerm;
+  }
+
   wait(index: number, term: number, done: ProposeDone): void {
     const waiting = this.#waiting.get(index);
     if (waiting === undefined) this.#waiting.set(index, [{ term, done }]);

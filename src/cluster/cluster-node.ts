@@ -161,7 +161,7 @@ export class ClusterNode {
       isReadOnly: (group) => this.isReadOnly(group),
       placement: () => this.view.table,
       lagOf: (name) => causeOf(name === identity.name ? this.judge.lag : this.statuses.last(name)?.lag),
-      screen: (group, command) => this.machine.screen(group, command),
+      screen: (group, command, fences) => this.machine.screen(group, command, fences),
       onApplied: (ms) => metrics.commitDuration.observe(ms),
       traces,
       now: () => this.clock.now(),

@@ -11,9 +11,11 @@ import {
   isFenced,
   newestFence,
   stampOf,
+  typeOf,
   withHeader,
   type Command,
   type ContextHeader,
+  type Fence,
   type Reply,
   type Rows,
 } from '../contexts/index.ts';
@@ -42,15 +44,28 @@ const WITH_CONTENT = new Set<string | undefined>([
   'erase_author',
 ] satisfies Command['type'][]);
 
-/** The reply to a command that may have erased content and would write nothing; else null. */
-export function screen(stored: Rows, data: Uint8Array): Reply | null {
+/** The fence that a stamped command will set; else null. */
+export function fenceIn(data: Uint8Array): Fence | null {
+  const command = typeOf(data) === 'fence' ? decodeCommand(data) : null;
+  if (command?.type !== 'fence') return null;
+  return { hashes: command.hashes, atMs: stampOf(data), isFinal: command.isFinal };
+}
+
+/**
+ * The reply to a command that may have erased content and would write nothing; else null.
+ * `proposed`: the fences in the log that are not applied yet.
+ */
+export function screen(
+  stored: Rows,
+  data: Uint8Array,
+  proposed: readonly Fence[] = [],
+): Reply | null {
   const plain = unpackCommand(data);
   if (plain === null) return null;
   const { type, context, origin } = commandHead(plain);
-  const late =
-    origin !== undefined && origin.beganAt < newestFence(stored) ? decodeCommand(plain) : null;
-  if (late !== null && isFenced(stored, late, { round: 1 }))
-    return { ok: false, code: 'write_fenced' };
+  const isLate = origin !== undefined && origin.beganAt < newestFence(stored, proposed);
+  const late = isLate ? decodeCommand(plain) : null;
+  if (late !== null && isFenced(stored, late, proposed)) return { ok: false, code: 'write_fenced' };
   // A copy or a restore has another context's content, whose erasure does not clean this group.
   const isCopy = type === 'copy' || type === 'restore';
   if (!isCopy && !WITH_CONTENT.has(type)) return null;

@@ -4,11 +4,12 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
-import { formatOf, setStamp, stampOf, typeOf } from '../contexts/index.ts';
+import { formatOf, setStamp, stampOf, typeOf, type Fence } from '../contexts/index.ts';
 import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import type { OtlpTraces } from '../telemetry/tracing.ts';
+import { fenceIn } from './keep-out-of-log.ts';
 import { decodeOutcome, decodeProposal, encodeOutcome, encodeProposal, type Outcome, type Proposal, type Urgency } from './proposal-codec.ts';
 
 /** Interval at which waiting requests look for a leader again; a leader change wakes them earlier. */
@@ -36,8 +37,8 @@ interface RouterOptions {
   readonly placement: () => Placement | null;
   /** The cause for which a node lags behind its peers now (cluster/lag.ts); else null. Absent: no node lags. */
   readonly lagOf?: (node: NodeId) => string | null;
-  /** The reply to a command that must stay out of the log, by the applied state; else null. */
-  readonly screen?: (group: GroupId, command: Uint8Array) => unknown;
+  /** The reply to a command that must stay out of the log, by the applied state and the fences that follow it; else null. */
+  readonly screen?: (group: GroupId, command: Uint8Array, fences?: readonly Fence[]) => unknown;
   /** Milliseconds from a proposal on its leader, here, until it was applied here. */
   readonly onApplied?: (ms: number) => void;
   readonly traces?: OtlpTraces | null;
@@ -56,6 +57,8 @@ export class Router {
   private readonly unanswered = new Map<NodeId, number>();
   /** The highest Raft index that another node's reply to a write has named, by group. */
   private readonly written = new Map<GroupId, number>();
+  /** Fences that this node has proposed as the leader, until their outcome is known. */
+  private readonly fences = new Map<GroupId, readonly Fence[]>();
   private pendingCalls = 0;
   private pendingBytes = 0;
   private closed = false;
@@ -272,13 +275,19 @@ export class Router {
       // An earlier try may be an entry of this node's log, whose stamp must stay that of the other replicas.
       if (stampOf(command) !== 0) command = Buffer.from(command);
       setStamp(command, this.options.now());
-      const reply = this.host.isLeader(group) ? (this.options.screen?.(group, command) ?? null) : null;
+      // The host would take it if this replica wins an election in this turn, and nothing would have screened it.
+      if (!this.host.isLeader(group)) return done({ status: 'not_applied', reason: 'not_leader', leaderNode: this.leaderNode(group) });
+      const reply = this.options.screen?.(group, command, this.fences.get(group)) ?? null;
       if (reply !== null && isCurrent) return done({ status: 'applied', reply });
-      if (reply !== null) return this.host.readIndex(group, (index) => (index >= 0 ? this.proposeHere(proposal, done, true) : done({ status: 'not_applied', reason: 'no_leader', leaderNode: null })));
+      // The entries of an earlier leader may have a fence or a purge.
+      if (reply !== null || (!isCurrent && !this.host.hasAppliedTerm(group))) return this.host.readIndex(group, (index) => (index >= 0 ? this.proposeHere(proposal, done, true) : done({ status: 'not_applied', reason: 'no_leader', leaderNode: null })));
     }
     const span = trace === null ? null : (this.options.traces?.lead(group, trace) ?? null);
     const started = performance.now();
+    const fence = group === TOPOLOGY_GROUP ? null : fenceIn(command);
+    if (fence !== null) this.fences.set(group, [...(this.fences.get(group) ?? []), fence]);
     this.host.propose(group, command, (outcome) => {
+      if (fence !== null) this.fences.set(group, this.fences.get(group)?.filter((other) => other !== fence) ?? []);
       span?.end(outcome.status === 'applied' ? 'applied' : outcome.reason);
       if (outcome.status === 'applied') this.options.onApplied?.(performance.now() - started);
       done(outcome.status === 'not_applied' ? { status: outcome.status, reason: outcome.reason, leaderNode: this.leaderNode(group) } : outcome);

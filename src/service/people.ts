@@ -2,7 +2,7 @@
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { minus, seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
-import { ERASED_AT_ONCE } from '../contexts/index.ts';
+import { ERASED_AT_ONCE, firstFormatOf } from '../contexts/index.ts';
 import type { AuthoredCursor, Command, Reply, Share } from '../contexts/index.ts';
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
@@ -125,15 +125,12 @@ export class People {
 
   /** Afterwards every earlier write with these hashes is in the index, or is refused (erasure-fences.ts). Throws ApiError. */
   async fence(hashes: readonly number[]): Promise<void> {
+    const { router } = this.#options;
+    const rounds = router.hasFormat(firstFormatOf('singleFence')) ? [true] : [false, true];
     const inGroup = async (group: number): Promise<void> => {
-      for (const isFinal of [false, true]) {
-        const command = { type: 'fence', context: '', hashes, isFinal } as const;
-        const encoded = encodeForCluster(this.#options.router, command);
-        accepted(
-          '',
-          'fence',
-          (await this.#options.router.propose(group, encoded, 'essential')) as Reply,
-        );
+      for (const isFinal of rounds) {
+        const command = encodeForCluster(router, { type: 'fence', context: '', hashes, isFinal });
+        accepted('', 'fence', (await router.propose(group, command, 'essential')) as Reply);
       }
     };
     await Promise.all(Array.from({ length: GROUP_COUNT }, (_, group) => inGroup(group)));

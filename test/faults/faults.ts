@@ -444,7 +444,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'ignore-fence': {
     source: 'src/contexts/commands/apply.ts',
-    from: 'isFenced(stored, command, { round: 2 })',
+    from: 'isFenced(stored, command)',
     to: 'false',
     file: 'test/contexts/erasure/people.test.ts',
     test: 'a write that began before the erasure of its person is refused',

@@ -101,6 +101,7 @@ function onHost(change: Partial<typeof LEADER> = {}) {
   const host = {
     leader: () => state.leader,
     isLeader: () => state.leader === 1,
+    hasAppliedTerm: () => true,
     serves: () => state.serves,
     readIndex: (_group: number, done: (index: number) => void) => barriers.push(done),
     propose: (_group: number, command: Uint8Array, done: (outcome: Outcome) => void) => {

@@ -60,7 +60,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   if (isArchiveCommand(command)) return applyArchiving(stored, validStamp(stampMs), command);
   if (command.type === 'fence') return setFence(stored, validStamp(stampMs), command);
   if (command.type === 'forget_departures') return forgetDepartures(stored, command.context, validStamp(stampMs));
-  if (isFenced(stored, command, { round: 2 })) return refuse('write_fenced');
+  if (isFenced(stored, command)) return refuse('write_fenced');
   const entry = { command, stampMs: validStamp(stampMs), format };
   const decided = applyToContext(stored, stampMs, command, format);
   return FOLLOW_UPS.reduce((outcome, follow) => follow(stored, { ...entry, outcome }), decided);

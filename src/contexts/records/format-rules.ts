@@ -137,6 +137,9 @@ const FIRST_FORMAT = {
    * answer, so that the window need not be rebuilt from rows (commands/calls.ts).
    */
   reportOfPresentWindow: TURN_FORMAT,
+
+  /** Leaders keep to the fences that they have proposed, so an erasure needs only the final one. */
+  singleFence: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

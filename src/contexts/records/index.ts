@@ -56,7 +56,13 @@ export {
 export { shareOf, type Share } from './people/what-an-erasure-takes.ts';
 export { departedHashes, hasOutdatedDepartures } from './people/departures.ts';
 export { leftoversTerm } from './people/leftovers.ts';
-export { filterHashes, isFenced, newestFence, personHash } from './people/erasure-fences.ts';
+export {
+  type Fence,
+  filterHashes,
+  isFenced,
+  newestFence,
+  personHash,
+} from './people/erasure-fences.ts';
 export {
   APP_FIELD,
   billedIn,

@@ -261,10 +261,9 @@ test('a write that began before the erasure of its person is refused', () => {
   const create = (metadata: object) => made.put({ metadataText: json(metadata) });
   const screened = (person: string) =>
     screen(store, encodeCommand({ ...create({}), origin: { person, beganAt: START } }, 9));
-  store.fence('ada', false);
+  store.fence('ada', true);
   assert.deepEqual(screened('ada'), { ok: false, code: 'write_fenced' });
   assert.equal(screened('bob'), null);
-  store.fence('ada', true);
   assert.equal(store.send('ada', create({}), START), 'write_fenced');
   assert.equal(store.send('', create({ user_id: 'ada' }), START), 'write_fenced');
   assert.equal(store.send('bob', create({}), START), 'ok');
@@ -282,7 +281,7 @@ test('a repeated erasure replaces a fence that wrong clocks have set in the futu
   assert.equal(store.send('', made.put({ metadataText }), START + 1), 'ok');
 });
 
-test('a write that the leader let in before the first fence is applied, so that the erasure finds it', () => {
+test('a fence that is not final refuses no write, so that the erasure finds it', () => {
   const store = fresh();
   store.fence('ada', false);
   assert.equal(store.send('ada', made.put(), START), 'ok');

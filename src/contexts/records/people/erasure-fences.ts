@@ -1,16 +1,17 @@
 /**
  * Erasure fences stop a write that began before an erasure (by person, metadata or id prefix) from
- * storing data after it. Such a write may create a context in any group, so the erasure stores a
- * fence in every group: its time, and a hash of the person or of each part of the filter. A write
- * is refused if it began before that time and matches all the fence's hashes. The erasure sets the
- * fence in two rounds, and then searches for contexts once more:
+ * storing data after it. A fence is the erasure's time, and a hash of the person or of each part of
+ * the filter. A write is refused if it began before that time and matches all the fence's hashes.
  *
- *   after round 1   the leader keeps late writes out of the Raft log
- *                   (src/replication/keep-out-of-log.ts). Writes that are already in the log are
- *                   applied, and the final search finds and erases them.
- *   after round 2   apply refuses them too, in case a new leader has not applied round 1 yet.
+ * Every group needs the fence, even one that has nothing to erase. A paused node or a client's
+ * retry may still hold a write that creates a context there, and only the group's own log reaches
+ * every replica that can lead it by then.
+ *
+ *   before the fence in the log   A write is applied. The erasure searches once more, and finds it.
+ *   after the fence               Apply refuses it. Its content would still be in the log, so the
+ *                                 leader does not propose it (src/replication/keep-out-of-log.ts).
  */
-import { BOOL, list, record, row, UINT } from '../../../base/codec.ts';
+import { BOOL, list, record, row, UINT, type ValueOf } from '../../../base/codec.ts';
 import type { Command, CommandOf } from '../commands.ts';
 import { decodeMessageRow } from '../message.ts';
 import { hashOf, storedTerms } from '../metadata-index.ts';
@@ -26,7 +27,10 @@ const KEPT_MS = 86_400_000;
  */
 const BUCKETS = 256;
 
-const FENCES = row(list(record({ hashes: list(UINT), atMs: UINT, isFinal: BOOL })));
+/** A fence that is not final refuses nothing. Only leaders of 0.5.0 need one, before the final one. */
+const FENCE = record({ hashes: list(UINT), atMs: UINT, isFinal: BOOL });
+export interface Fence extends ValueOf<typeof FENCE> {}
+const FENCES = row(list(FENCE));
 /**
  * Time of the group's newest fence. Nearly all writes began after it, and so need to read only this
  * row.
@@ -82,21 +86,23 @@ export function setFence(rows: Source, stampMs: number, command: CommandOf<'fenc
   };
 }
 
-export function newestFence(rows: Source): number {
-  return NEWEST.decode(rows.get('fence', '', '')) ?? 0;
+/** `proposed`: fences in the leader's log that it has not applied yet. */
+export function newestFence(rows: Source, proposed: readonly Fence[] = []): number {
+  const stored = NEWEST.decode(rows.get('fence', '', '')) ?? 0;
+  return proposed.reduce((newest, { atMs }) => Math.max(newest, atMs), stored);
 }
 
 /**
  * Whether a fence refuses the command: since its request began, an erasure has covered a person
  * that it names or the context that it would create.
  */
-export function isFenced(rows: Rows, command: Command, { round }: { round: 1 | 2 }): boolean {
+export function isFenced(rows: Rows, command: Command, proposed: readonly Fence[] = []): boolean {
   const { origin } = command;
-  if (origin === undefined || origin.beganAt >= newestFence(rows)) return false;
+  if (origin === undefined || origin.beganAt >= newestFence(rows, proposed)) return false;
   const own = hashesOf(rows, command);
-  const fences = [...new Set(own.map(bucketOf))].flatMap((key) => fencesIn(rows, key));
-  return fences
-    .filter(({ atMs, isFinal }) => atMs > origin.beganAt && (isFinal || round === 1))
+  const stored = [...new Set(own.map(bucketOf))].flatMap((key) => fencesIn(rows, key));
+  return [...stored, ...proposed]
+    .filter(({ atMs, isFinal }) => atMs > origin.beganAt && isFinal)
     .some(({ hashes }) => hashes.every((hash) => own.includes(hash)));
 }
 
