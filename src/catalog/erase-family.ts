@@ -5,11 +5,11 @@
 import { nullOn } from '../base/errors.ts';
 import { invalid } from '../base/validation.ts';
 import { metadataTerm, plainId, ROOT_FIELD, storedId, tenantOf } from '../contexts/index.ts';
-import type { Tenants } from './tenants.ts';
+import type { BulkEraser } from './bulk-eraser.ts';
 
 interface FamilyParts {
   readonly purge: (id: string) => Promise<{ complete: boolean; root?: string }>;
-  readonly tenants: Pick<Tenants, 'erase'>;
+  readonly eraser: Pick<BulkEraser, 'erase'>;
   /** Whether the caller may erase the context with this id, which has no tenant in it. */
   readonly covers: (id: string) => boolean;
 }
@@ -19,7 +19,7 @@ type FamilyState = 'purging' | 'complete' | 'uncovered';
 
 /** `member` is a stored id that the caller may erase. Throws ApiError, also context_not_found. */
 export async function eraseFamily(member: string, parts: FamilyParts): Promise<FamilyState> {
-  const { purge, tenants, covers } = parts;
+  const { purge, eraser, covers } = parts;
   const tenant = tenantOf(member);
   const named = await purge(member);
   const { root = plainId(member) } = named;
@@ -37,7 +37,7 @@ export async function eraseFamily(member: string, parts: FamilyParts): Promise<F
   };
   const filter = { prefix: storedId(tenant, ''), terms: [storedId(tenant, termOf(root))] };
   const isInterim = !named.complete || first?.complete === false || !isRootCovered;
-  const others = await tenants.erase(tenant, filter, { spares, isInterim });
+  const others = await eraser.erase(tenant, filter, { spares, isInterim });
   if (others.contexts > spared.size) return 'purging';
   if (others.contexts > 0 || !isRootCovered) return 'uncovered';
   return !isInterim && others.complete ? 'complete' : 'purging';

@@ -1,4 +1,4 @@
-/** Questions about many contexts: listings, changes, tenants and the bill, with the indexes that serve them. */
+/** Questions about many contexts: listings, changes, the census, bulk erasures and the bill, with the indexes that serve them. */
 export {
   ALL_GROUPS,
   GroupRead,
@@ -9,6 +9,8 @@ export {
 export { type Account, countUncovered, emptyAccount } from './bill/accounts.ts';
 export { Bill, renderSum } from './bill/bill.ts';
 export { DailySpend } from './bill/daily-spend.ts';
+export { BulkEraser } from './bulk-eraser.ts';
+export { Census } from './census.ts';
 export { FROM_NOW, isFollowed } from './changes/feed-cursor.ts';
 export type { Bookmark, Followed, Place } from './changes/feed-cursor.ts';
 export { type Answer, Changes, type ChangesPage, renderChange } from './changes/changes.ts';
@@ -19,4 +21,3 @@ export { type Change, type LiveChange, reportOf } from './changes/report.ts';
 export { eraseFamily } from './erase-family.ts';
 export { Indexes } from './indexes/indexes.ts';
 export { cursorAfter, Listing } from './listing.ts';
-export { Tenants } from './tenants.ts';

@@ -1,4 +1,4 @@
-/** The erasure of a person in one context, and the fence that ends an erasure of many. catalog/tenants.ts finds the contexts. */
+/** The erasure of a person in one context, and the fence that ends an erasure of many. catalog/bulk-eraser.ts drives both. */
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { minus, seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';

@@ -15,7 +15,7 @@ import type { Gateway } from '../../src/gateway/index.ts';
 import type { ContextService } from '../../src/service/index.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
-import { Bill, Indexes, Listing, Tenants } from '../../src/catalog/index.ts';
+import { Bill, BulkEraser, Census, Indexes, Listing } from '../../src/catalog/index.ts';
 import type { OwnPrices } from '../../src/config/prices-file.ts';
 import { startApp } from '../support/http-double.ts';
 import { Mesh, until } from '../support/mesh.ts';
@@ -105,6 +105,7 @@ export async function startApi({
   const { store, storage: rows, router, network, machine } = node;
   const indexes = new Indexes({ storage: rows, prices, logger: console });
   await indexes.build();
+  const census = new Census({ rows, indexes, router, network, timeoutMs });
   const bill = new Bill({ rows, indexes, router, network, timeoutMs, prices });
   machine.subscribe({
     applied: (group, context, _header, call) => call && indexes.of(group)?.noteCall(context, call),
@@ -116,12 +117,10 @@ export async function startApi({
       listing: new Listing({ rows, indexes, bill, router, network, timeoutMs }),
       bill,
       gateway: gatewayOver(store),
-      tenants: new Tenants({
+      census,
+      eraser: new BulkEraser({
+        census,
         people: store.people,
-        indexes,
-        rows,
-        router,
-        network,
         timeoutMs,
         purgeIdle: async () => false,
         purge: (id) => store.purge(id),

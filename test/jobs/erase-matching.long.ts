@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { COMMAND_FORMAT, formatOf, metadataTerm, storedId } from '../../src/contexts/index.ts';
 import { Expiry } from '../../src/jobs/expiry.ts';
-import { Tenants } from '../../src/catalog/index.ts';
+import { BulkEraser, Census } from '../../src/catalog/index.ts';
 import { ALONE, OneGroup } from '../service/listing/listed-rows.ts';
 
 for (const tenant of ['', 'acme']) {
@@ -13,10 +13,10 @@ for (const tenant of ['', 'acme']) {
   const setUp = () => {
     const rows = new OneGroup();
     const purged: string[] = [];
-    const tenants = new Tenants({
-      ...ALONE,
+    const eraser = new BulkEraser({
+      census: new Census({ ...ALONE, rows }),
+      timeoutMs: ALONE.timeoutMs,
       people: { erase: (id) => assert.fail(id), fence: async () => undefined },
-      rows,
       purgeIdle: async (context, updatedBefore) => {
         if (context === own('busy')) rows.create(context, { user: 'u', isBack: true });
         const { reply } = rows.run({ type: 'purge_idle', context, updatedBefore });
@@ -29,7 +29,7 @@ for (const tenant of ['', 'acme']) {
     });
     const erase = async (metadata: Record<string, string>, prefix = '', age = {}) => {
       const terms = Object.entries(metadata).map((pair) => own(metadataTerm(...pair) ?? ''));
-      const progress = await tenants.erase(tenant, { prefix: own(prefix), terms, ...age });
+      const progress = await eraser.erase(tenant, { prefix: own(prefix), terms, ...age });
       return { complete: progress.complete, contexts: progress.contexts, purged: progress.purged };
     };
     const finish = (...ids: string[]): void => {
@@ -138,14 +138,14 @@ test('an index entry that an earlier release left behind matches nothing', async
   const rows = new OneGroup();
   rows.create('reused', { user: 'ann' });
   for (const table of ['header', 'config']) rows.state.stored.delete(`${table}|reused|`);
-  const tenants = new Tenants({
-    ...ALONE,
+  const eraser = new BulkEraser({
+    census: new Census({ ...ALONE, rows }),
+    timeoutMs: ALONE.timeoutMs,
     people: { erase: (id) => assert.fail(id), fence: async () => undefined },
-    rows,
     purgeIdle: (id) => assert.fail(id),
     purge: (id) => assert.fail(id),
   });
-  const erase = () => tenants.erase('', { prefix: '', terms: [metadataTerm('user', 'ann') ?? ''] });
+  const erase = () => eraser.erase('', { prefix: '', terms: [metadataTerm('user', 'ann') ?? ''] });
   assert.equal((await erase()).complete, true);
   rows.create('reused', { user: 'bob' });
   assert.equal((await erase()).complete, true);

@@ -231,12 +231,13 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const nothing = async () => ({ lost: [], surplus: { contexts: 0, messages: 0, compactions: 0, calls: 0, images: 0 }, next: null });
   const recovery = { status: async () => ({ state: 'none' as const, message: '', nodes: [] }), losses: nothing, surplus: nothing, adopt: async () => undefined, detach: nothing };
   const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
-  const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false, leftovers: [] }) };
+  const census = { count: async () => 0 };
+  const eraser = { erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false, leftovers: [] }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const noAccounts = async () => ({ accounts: [], hasMore: false });
   const bookmark = { places: [], nextGroup: 0, completeAt: 0 };
   const changes = { start: () => ({ bookmark, isReset: false }), page: async () => ({ changes: [], bookmark, hasMore: false, isDelayed: false }), cursorOf: () => 'cursor' };
-  const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, changes, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, isFree: async () => false, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
+  const app = await buildApp({ apps: await Apps.open(config), authenticator, census, eraser, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, changes, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, isFree: async () => false, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };
 }

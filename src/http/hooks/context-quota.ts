@@ -13,7 +13,7 @@ const SHARES = 8;
 const SHARE_MS = 5000;
 const RETRY_SECONDS = 60;
 
-interface QuotaOptions extends Pick<RouteDeps, 'tenants' | 'store'> {
+interface QuotaOptions extends Pick<RouteDeps, 'census' | 'store'> {
   readonly tenant: string;
   readonly max: number;
 }
@@ -59,10 +59,10 @@ export class ContextQuota {
 
   /** Resolves to whether the tenant is below its limit. */
   async #count(): Promise<boolean> {
-    const { tenants, tenant, max } = this.#options;
+    const { census, tenant, max } = this.#options;
     this.#share = 0;
     const pending = [...this.#pending.values()];
-    const room = max - pending.length - (await tenants.count(tenant));
+    const room = max - pending.length - (await census.count(tenant));
     // A pending creation may fail, or have been counted twice.
     if (room <= 0 && pending.length > 0) return Promise.all(pending).then(() => this.#count());
     this.#share = Math.ceil(room / SHARES);

@@ -36,7 +36,7 @@ interface Usage {
   open: number;
 }
 
-type LimitDeps = Pick<RouteDeps, 'config' | 'metrics' | 'tenants' | 'store'> & {
+type LimitDeps = Pick<RouteDeps, 'config' | 'metrics' | 'census' | 'store'> & {
   /** Open streams of a tenant without a limit of its own. */
   readonly streamsMax: number;
   readonly counter: MinuteCounter;

@@ -26,7 +26,7 @@ const ACCESS = closed({
 });
 
 export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
-  const { authenticator, tenants, sender, config } = deps;
+  const { authenticator, eraser, sender, config } = deps;
 
   const getAccess = operation({
     call: { name: 'getAccess', on: 'caller', rights: [] },
@@ -83,7 +83,7 @@ export function mountAccessRoutes(api: Api, deps: ApiRouteDeps): void {
     refuseBody(request);
     request.grant = actingIn(request.grant, request.params.tenant, 'tenant');
     assertPrefix(request.grant, '');
-    const { complete, contexts } = await tenants.erase(request.grant.tenant);
+    const { complete, contexts } = await eraser.erase(request.grant.tenant);
     if (complete) return sender.sendEmpty(reply, 204);
     return sender.sendValue(reply, 202, { status: 'purging', contexts });
   });

@@ -32,7 +32,7 @@ export const LIST_FILTERS = {
 } as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
-  const { store, listing, search, tenants, answers, sender, config } = deps;
+  const { store, listing, search, eraser, answers, sender, config } = deps;
 
   const listContexts = operation({
     call: { name: 'listContexts', on: 'prefix', rights: ['read'], lane: 'long' },
@@ -98,7 +98,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const others = [...metadata].filter(([key, value]) => key !== USER_FIELD || value !== user);
     const terms = [...storedTerms(grant, new Map(others)), ...userTerms(grant, user)];
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms, ...(updatedBefore !== null && { updatedBefore }) };
-    const { complete, purged, redacted, contexts, ...doubts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
+    const { complete, purged, redacted, contexts, ...doubts } = await erasures.run(() => deps.clientOf(request), () => eraser.erase(grant.tenant, filter));
     const counts = { purged, ...(user !== null && { redacted }) };
     request.audited = counts;
     if (!complete) return sender.sendValue(reply, 202, { status: 'purging', ...counts, contexts });
@@ -213,7 +213,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     refuseBody(request);
     checkDeletion(request.query);
     if (family) {
-      const parts = { tenants, purge: (member: string) => store.purge(member), covers: (member: string) => coversContext(grant, member) };
+      const parts = { eraser, purge: (member: string) => store.purge(member), covers: (member: string) => coversContext(grant, member) };
       const state = await erasures.run(() => deps.clientOf(request), () => eraseFamily(id, parts));
       if (state === 'uncovered') throw forbidden(grant, 'does not cover the whole family, so only some of its contexts are being erased');
       if (state === 'purging') return sender.sendValue(reply, 202, { status: 'purging' });

@@ -21,8 +21,7 @@ async function open(t: TestContext) {
       leftovers: [],
     };
   };
-  const tenants = { count: async () => 0, erase };
-  const { app, store } = await appFor(t, { FASTPACA_JWT_SECRET: SECRET }, { tenants });
+  const { app, store } = await appFor(t, { FASTPACA_JWT_SECRET: SECRET }, { eraser: { erase } });
   const as = async (claims: object) => {
     const token = await jwt({ sub: 'me', scope: 'read write', contexts: '*', ...claims });
     return (method: 'POST' | 'PUT' | 'DELETE', path: string, payload?: object, more = {}) => {

@@ -1,10 +1,9 @@
-/** Operations on many contexts of a tenant: counting all, and erasing all or those of a filter. */
+/** The census of a tenant's contexts over all groups: their number, and those that an erasure must still take. */
 import {
   decodeConfig,
   decodeErasures,
   decodeListedHeader,
   DEFERRED_TABLES,
-  filterHashes,
   isIdleBefore,
   leftoversTerm,
   mayHaveHadTerms,
@@ -22,7 +21,6 @@ import {
 import { rowsOf, type Storage } from '../storage/index.ts';
 import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { decoded } from '../base/codec.ts';
-import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
 import { GroupRead, readHostedGroups, type GroupRequest, type GroupRouter } from './all-groups.ts';
 import { contextsWithin, GroupTerms, hasStatus, listedHeaderOf } from './context-scan.ts';
 import type { Found, ListedRows } from './context-scan.ts';
@@ -33,56 +31,28 @@ import { findByTime } from './time-order.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { pages } from '../base/pages.ts';
 
-/** Contexts of each group that one round of an erasure purges, and purges at a time. */
+/** Contexts of each group that one round of an erasure purges. */
 const IDS_PER_GROUP = 32;
-const PURGES_AT_ONCE = 16;
 const GROUPS_AT_ONCE = 8;
 /** Rows of one read of one group. */
 const READ_ROWS = 128;
 
 type Rows = ListedRows & Pick<Storage, 'listed'>;
 
-interface TenantsOptions {
+interface CensusOptions {
   readonly rows: Rows;
   readonly indexes?: IndexReader;
   readonly router: GroupRouter;
-  readonly archive?: {
-    /** No erasure can complete until an operator acts. */
-    readonly isUnusable: boolean;
-    /** It may have conversations that the nodes do not know. */
-    readonly isUnchecked: boolean;
-  };
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
-  readonly purge: (id: string) => Promise<unknown>;
-  readonly purgeIdle: (id: string, updatedBefore: number) => Promise<boolean>;
-  readonly people: {
-    erase(
-      id: string,
-      erasure: { person: string; updatedBefore: number | null; deadline: number },
-    ): Promise<Erased>;
-    fence(hashes: readonly number[]): Promise<void>;
-  };
   readonly timeoutMs: number;
 }
 
-/** `redacted`: a shared context has lost a person's messages. */
-type Erased = 'purged' | 'redacted' | 'left';
-
-interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
+export interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
   /** Only apply decides by it. */
   readonly updatedBefore?: number;
 }
 
-/** Whether to leave a context that matches. It still counts as not purged. */
-type Spares = (id: string) => boolean;
-
-interface ErasureOptions {
-  readonly spares?: Spares;
-  /** The caller's erasure cannot end with this call, so it sets no fence. */
-  readonly isInterim?: boolean;
-}
-
-interface CensusQuery {
+export interface CensusQuery {
   /** '': the contexts without a tenant, which need a filter. */
   readonly tenant: string;
   /** Absent: all contexts of the tenant. */
@@ -95,7 +65,7 @@ interface CensusQuery {
   readonly withUnattributed?: boolean;
 }
 
-interface Census {
+export interface Findings {
   /** Contexts that are not purged; with a filter, only those in `ids`. */
   readonly count: number;
   /** Stored ids of some of them. */
@@ -110,115 +80,24 @@ interface Census {
   readonly leftovers?: readonly string[];
 }
 
-interface ErasureProgress {
-  /** Nothing is left on any replica. */
-  readonly complete: boolean;
-  /** Contexts that are not purged yet; with a filter, a lower bound. */
-  readonly contexts: number;
-  /** Contexts that this call purged. */
-  readonly purged: number;
-  /** Shared contexts from which this call erased the last of a person's messages. */
-  readonly redacted: number;
-  /** The complete erasure of a person may have missed messages that name no author. */
-  readonly hasUnattributed: boolean;
-  /** As in a census. */
-  readonly leftovers: readonly string[];
-}
+export class Census {
+  readonly #options: CensusOptions;
+  readonly #read: GroupRead<CensusQuery, Findings>;
 
-export class Tenants {
-  readonly #options: TenantsOptions;
-  readonly #read: GroupRead<CensusQuery, Census>;
-
-  constructor(options: TenantsOptions) {
+  constructor(options: CensusOptions) {
     this.#options = options;
     this.#read = new GroupRead(options, RequestKind.census, (request, deadline) =>
-      this.#censusHere(request, deadline),
+      this.#takeHere(request, deadline),
     );
   }
 
   /** Contexts that are not purged. Throws ApiError. */
   async count(tenant: string): Promise<number> {
-    return (await this.#census({ tenant, isForErasure: false })).count;
+    return (await this.take({ tenant, isForErasure: false })).count;
   }
 
-  /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
-  async erase(
-    tenant: string,
-    filter?: Filter,
-    { spares, isInterim = false }: ErasureOptions = {},
-  ): Promise<ErasureProgress> {
-    const query = { tenant, filter, isForErasure: true };
-    const first = await this.#eraseFound(query, spares);
-    const { purged, redacted } = first;
-    let { census } = first;
-    // At the start of the wait and at its end, not with each poll.
-    if (census.count === 0 && (purged > 0 || !census.isPurging)) census = await this.#hasten(query);
-    const { isUnusable = false, isUnchecked = false } = this.#options.archive ?? {};
-    if (census.count === 0 && isUnusable) {
-      const message = `The nodes have purged their copies, but the archive may still have content. ${ARCHIVE_UNUSABLE}`;
-      throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
-    }
-    const isClean = (): boolean => census.count === 0 && !census.isPurging && !isUnchecked;
-    // An erasure by age spares what is being written.
-    const needsFence = filter?.updatedBefore === undefined && !isInterim;
-    const withUnattributed = personAmong(filter?.terms ?? []) !== null;
-    if (isClean() && (needsFence || withUnattributed)) {
-      if (needsFence) await this.#options.people.fence(fenceHashes(tenant, filter));
-      census = await this.#census({ ...query, withUnattributed });
-    }
-    return { complete: isClean(), contexts: census.count, purged, redacted, ...doubtsOf(census) };
-  }
-
-  /** A context that fails must not keep the others from being erased, so its error comes last. */
-  async #eraseFound(query: CensusQuery, spares?: Spares) {
-    const counts = { purged: 0, redacted: 0 };
-    const deadline = performance.now() + this.#options.timeoutMs;
-    const left = new Set<string>();
-    let failure: unknown;
-    for (;;) {
-      const census = await this.#census(query);
-      const ids = census.ids.filter((id) => !left.has(id) && spares?.(id) !== true);
-      if (ids.length === 0 || performance.now() >= deadline) {
-        if (failure !== undefined) throw failure;
-        return { ...counts, census };
-      }
-      await inTurns(ids, PURGES_AT_ONCE, async (id) => {
-        if (performance.now() >= deadline) return;
-        const erased = await this.#eraseOne(id, query.filter, deadline).catch((error: unknown) => {
-          // An unfinished fork that is cancelled meanwhile leaves no header.
-          if (!(error instanceof ApiError) || error.code !== 'context_not_found') failure ??= error;
-          return 'left' as const;
-        });
-        if (erased === 'left') left.add(id);
-        else counts[erased] += 1;
-      });
-    }
-  }
-
-  async #eraseOne(id: string, filter: Filter | undefined, deadline: number): Promise<Erased> {
-    const { purge, purgeIdle, people } = this.#options;
-    const { terms = [], updatedBefore = null } = filter ?? {};
-    const person = personAmong(terms);
-    if (person !== null) return people.erase(id, { person, updatedBefore, deadline });
-    // A write may have saved the context.
-    if (updatedBefore !== null) return (await purgeIdle(id, updatedBefore)) ? 'purged' : 'left';
-    await purge(id);
-    return 'purged';
-  }
-
-  /** Makes matching expiries part of the erasure. */
-  async #hasten(query: CensusQuery): Promise<Census> {
-    const { expired = [], ...census } = await this.#census({ ...query, withExpired: true });
-    const end = performance.now() + this.#options.timeoutMs;
-    await inTurns(expired, PURGES_AT_ONCE, async (id) => {
-      if (performance.now() >= end) return;
-      // The time 0 spares a context that was restored meanwhile: fingerprints can match by chance.
-      await this.#options.purgeIdle(id, 0).catch(nullOn('context_not_found'));
-    });
-    return { ...census, isPurging: census.isPurging || expired.length > 0 };
-  }
-
-  async #census(query: CensusQuery): Promise<Census> {
+  /** Throws ApiError. */
+  async take(query: CensusQuery): Promise<Findings> {
     const deadline = performance.now() + this.#options.timeoutMs;
     const parts = await this.#read.parts(query, { deadline });
     return {
@@ -231,7 +110,7 @@ export class Tenants {
     };
   }
 
-  #censusHere(request: GroupRequest<CensusQuery>, deadline: number): Promise<Census> {
+  #takeHere(request: GroupRequest<CensusQuery>, deadline: number): Promise<Findings> {
     const { tenant, filter, groups, isForErasure, withExpired = false } = request;
     const { rows, router } = this.#options;
     const sought: Filter = filter ?? { prefix: storedId(tenant, ''), terms: [] };
@@ -284,17 +163,6 @@ export class Tenants {
   }
 }
 
-function doubtsOf({ hasUnattributed = false, leftovers = [] }: Census) {
-  return { hasUnattributed, leftovers };
-}
-
-/** The fence of a person refuses all her writes, whatever else the filter says. */
-function fenceHashes(tenant: string, filter: Filter | undefined): number[] {
-  const { prefix = storedId(tenant, ''), terms = [] } = filter ?? {};
-  const person = personAmong(terms);
-  return person === null ? filterHashes(prefix, terms) : [personHash(tenant, person)];
-}
-
 /** The first matching contexts of a group, with tombstoned ones and unfinished forks. */
 async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
   const index = GroupTerms.read(rows, group, terms);
@@ -332,7 +200,7 @@ async function firstLeftovers(rows: Rows, group: number, filter: Filter): Promis
 
 /** The first matching contexts of a group by their last change, so that younger ones are not read. */
 async function longestIdle(
-  sources: Pick<TenantsOptions, 'rows' | 'indexes'>,
+  sources: Pick<CensusOptions, 'rows' | 'indexes'>,
   group: number,
   { prefix, terms, updatedBefore: timeMs }: Required<Filter>,
 ): Promise<string[]> {

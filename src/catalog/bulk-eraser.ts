@@ -1,0 +1,156 @@
+/**
+ * Erases many contexts of a tenant: all, or those of a filter or a person. It purges what the census
+ * finds, sets the fence against earlier writes, and is complete once a further census finds nothing.
+ */
+import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
+import { inTurns } from '../base/in-turns.ts';
+import { filterHashes, personAmong, personHash, storedId } from '../contexts/index.ts';
+import type { Census, CensusQuery, Filter, Findings } from './census.ts';
+
+const PURGES_AT_ONCE = 16;
+
+interface EraserOptions {
+  readonly census: Pick<Census, 'take'>;
+  readonly archive?: {
+    /** No erasure can complete until an operator acts. */
+    readonly isUnusable: boolean;
+    /** It may have conversations that the nodes do not know. */
+    readonly isUnchecked: boolean;
+  };
+  readonly purge: (id: string) => Promise<unknown>;
+  readonly purgeIdle: (id: string, updatedBefore: number) => Promise<boolean>;
+  readonly people: {
+    erase(
+      id: string,
+      erasure: { person: string; updatedBefore: number | null; deadline: number },
+    ): Promise<Erased>;
+    fence(hashes: readonly number[]): Promise<void>;
+  };
+  readonly timeoutMs: number;
+}
+
+/** `redacted`: a shared context has lost a person's messages. */
+type Erased = 'purged' | 'redacted' | 'left';
+
+/** Whether to leave a context that matches. It still counts as not purged. */
+type Spares = (id: string) => boolean;
+
+interface ErasureOptions {
+  readonly spares?: Spares;
+  /** The caller's erasure cannot end with this call, so it sets no fence. */
+  readonly isInterim?: boolean;
+}
+
+interface ErasureProgress {
+  /** Nothing is left on any replica. */
+  readonly complete: boolean;
+  /** Contexts that are not purged yet; with a filter, a lower bound. */
+  readonly contexts: number;
+  /** Contexts that this call purged. */
+  readonly purged: number;
+  /** Shared contexts from which this call erased the last of a person's messages. */
+  readonly redacted: number;
+  /** The complete erasure of a person may have missed messages that name no author. */
+  readonly hasUnattributed: boolean;
+  /** As in a census. */
+  readonly leftovers: readonly string[];
+}
+
+export class BulkEraser {
+  readonly #options: EraserOptions;
+
+  constructor(options: EraserOptions) {
+    this.#options = options;
+  }
+
+  /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
+  async erase(
+    tenant: string,
+    filter?: Filter,
+    { spares, isInterim = false }: ErasureOptions = {},
+  ): Promise<ErasureProgress> {
+    const query = { tenant, filter, isForErasure: true };
+    const first = await this.#eraseFound(query, spares);
+    const { purged, redacted } = first;
+    let { census } = first;
+    // At the start of the wait and at its end, not with each poll.
+    if (census.count === 0 && (purged > 0 || !census.isPurging)) census = await this.#hasten(query);
+    const { isUnusable = false, isUnchecked = false } = this.#options.archive ?? {};
+    if (census.count === 0 && isUnusable) {
+      const message = `The nodes have purged their copies, but the archive may still have content. ${ARCHIVE_UNUSABLE}`;
+      throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
+    }
+    const isClean = (): boolean => census.count === 0 && !census.isPurging && !isUnchecked;
+    // An erasure by age spares what is being written.
+    const needsFence = filter?.updatedBefore === undefined && !isInterim;
+    const withUnattributed = personAmong(filter?.terms ?? []) !== null;
+    if (isClean() && (needsFence || withUnattributed)) {
+      if (needsFence) await this.#options.people.fence(fenceHashes(tenant, filter));
+      census = await this.#options.census.take({ ...query, withUnattributed });
+    }
+    return { complete: isClean(), contexts: census.count, purged, redacted, ...doubtsOf(census) };
+  }
+
+  /** A context that fails must not keep the others from being erased, so its error comes last. */
+  async #eraseFound(query: CensusQuery, spares?: Spares) {
+    const counts = { purged: 0, redacted: 0 };
+    const deadline = performance.now() + this.#options.timeoutMs;
+    const left = new Set<string>();
+    let failure: unknown;
+    for (;;) {
+      const census = await this.#options.census.take(query);
+      const ids = census.ids.filter((id) => !left.has(id) && spares?.(id) !== true);
+      if (ids.length === 0 || performance.now() >= deadline) {
+        if (failure !== undefined) throw failure;
+        return { ...counts, census };
+      }
+      await inTurns(ids, PURGES_AT_ONCE, async (id) => {
+        if (performance.now() >= deadline) return;
+        const erased = await this.#eraseOne(id, query.filter, deadline).catch((error: unknown) => {
+          // An unfinished fork that is cancelled meanwhile leaves no header.
+          if (!(error instanceof ApiError) || error.code !== 'context_not_found') failure ??= error;
+          return 'left' as const;
+        });
+        if (erased === 'left') left.add(id);
+        else counts[erased] += 1;
+      });
+    }
+  }
+
+  async #eraseOne(id: string, filter: Filter | undefined, deadline: number): Promise<Erased> {
+    const { purge, purgeIdle, people } = this.#options;
+    const { terms = [], updatedBefore = null } = filter ?? {};
+    const person = personAmong(terms);
+    if (person !== null) return people.erase(id, { person, updatedBefore, deadline });
+    // A write may have saved the context.
+    if (updatedBefore !== null) return (await purgeIdle(id, updatedBefore)) ? 'purged' : 'left';
+    await purge(id);
+    return 'purged';
+  }
+
+  /** Makes matching expiries part of the erasure. */
+  async #hasten(query: CensusQuery): Promise<Findings> {
+    const { expired = [], ...census } = await this.#options.census.take({
+      ...query,
+      withExpired: true,
+    });
+    const end = performance.now() + this.#options.timeoutMs;
+    await inTurns(expired, PURGES_AT_ONCE, async (id) => {
+      if (performance.now() >= end) return;
+      // The time 0 spares a context that was restored meanwhile: fingerprints can match by chance.
+      await this.#options.purgeIdle(id, 0).catch(nullOn('context_not_found'));
+    });
+    return { ...census, isPurging: census.isPurging || expired.length > 0 };
+  }
+}
+
+function doubtsOf({ hasUnattributed = false, leftovers = [] }: Findings) {
+  return { hasUnattributed, leftovers };
+}
+
+/** The fence of a person refuses all her writes, whatever else the filter says. */
+function fenceHashes(tenant: string, filter: Filter | undefined): number[] {
+  const { prefix = storedId(tenant, ''), terms = [] } = filter ?? {};
+  const person = personAmong(terms);
+  return person === null ? filterHashes(prefix, terms) : [personHash(tenant, person)];
+}
