@@ -23,17 +23,19 @@ interface RestoreOptions {
   readonly archive: ArchiveReads;
   /** In the time of performance.now(). */
   readonly deadline: number;
+  /** Proposes the change again. */
+  readonly repeat: () => Promise<Reply>;
   readonly restore: (restored: Restored) => Promise<Reply>;
   /** Brings all rows of a cold context back. */
   readonly thaw: (needed: Extract<Reply, { readonly code: 'image_needed' }>) => Promise<void>;
 }
 
-/** Runs `propose`, again after each restore. Throws ApiError; the change is then not applied. */
-export async function proposeRestoring(id: string, propose: () => Promise<Reply>, options: RestoreOptions): Promise<Reply> {
+/** Restores what the `first` reply lacks, and repeats the change until it lacks nothing. Throws ApiError; the change is then not applied. */
+export async function restoreAndRepeat(id: string, first: Reply, options: RestoreOptions): Promise<Reply> {
   const { deadline } = options;
   let hasMissed = false;
   for (let attempt = 1; ; attempt++) {
-    const reply = await propose();
+    const reply = attempt === 1 ? first : await options.repeat();
     if (reply.ok || attempt === ATTEMPTS || performance.now() > deadline) return reply;
     try {
       if (reply.code === 'image_needed') await options.thaw(reply);

@@ -5,7 +5,7 @@ import { Backlog, type ArchiveNode, type ContextSlice, type PendingContext } fro
 import { ArchiveReads } from '../../archiver/index.ts';
 import { GroupWriter } from '../../archiver/positions/group-writer.ts';
 import { TRIM_ROWS_AT_ONCE } from '../../archiver/trim-queue.ts';
-import { proposeRestoring } from '../../src/service/restored-messages.ts';
+import { restoreAndRepeat } from '../../src/service/restored-messages.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { encodeCommand, NO_POSITION, type ArchiveAck, type Reply } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
@@ -329,7 +329,7 @@ describe('a slice', () => {
   it('is restored for a change that needs at most 32,768 trimmed messages', async () => {
     for (const [count, code] of [[32_768, 'archive_unavailable'], [32_769, 'payload_too_large']] as const) {
       const propose = async (): Promise<Reply> => ({ ok: false, code: 'rows_needed', ranges: [1, 1 + count], erasedVersion: 0, incarnation: 0 });
-      await assert.rejects(proposeRestoring('c', propose, { archive: new ArchiveReads(null), deadline: Infinity, thaw: () => assert.fail(), restore: () => assert.fail() }), { code });
+      await assert.rejects(restoreAndRepeat('c', await propose(), { repeat: propose, archive: new ArchiveReads(null), deadline: Infinity, thaw: () => assert.fail(), restore: () => assert.fail() }), { code });
     }
   });
 

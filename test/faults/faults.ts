@@ -381,8 +381,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'store-refused-files': {
     source: 'src/service/contexts.ts',
-    from: "reply.ok || reply.code !== 'attachment_missing'",
-    to: 'reply.ok',
+    from: "refusal.ok || refusal.code !== 'attachment_missing'",
+    to: 'refusal.ok',
     file: 'test/service/late-writes.test.ts',
     test: 'a refused write stores none of its files',
   },
