@@ -1,0 +1,283 @@
+/**
+ * One random history of a group. Like a cluster, it fetches what a refused command needs and
+ * repeats the command. Some commands arrive late or twice, and some in an older format.
+ */
+import { groupOf } from '../../../src/base/context-id.ts';
+import type { Command, Reply } from '../../../src/contexts/index.ts';
+import { Dice } from '../../providers/simulation/dice.ts';
+import { restoreMessagesOf } from './archive-commands.ts';
+import { CALL_COMMANDS, draftsOf } from './call-commands.ts';
+import { attachOf, CLIENT_COMMANDS } from './client-commands.ts';
+import { firstFormatOf, MAKERS, statesOf, TYPES } from './commands.ts';
+import { FILES } from './contents.ts';
+import { takeBackup } from './copy-commands.ts';
+import { LAST_FORMAT, released } from './release.ts';
+import { GROUP, ReleaseError, Replicas, show } from './replicas.ts';
+import { Archive, type Habits, type Scene, type Type } from './scene.ts';
+
+const IDS = Array.from({ length: 2000 }, (_, i) => `c${i}`).filter((id) => groupOf(id) === GROUP);
+const WITH_ORIGIN = new Set([
+  ...Object.keys({ ...CLIENT_COMMANDS, ...CALL_COMMANDS }),
+  'copy',
+  'purge',
+]);
+const RARE_STATES = new Set([
+  'expired',
+  'being copied',
+  'being restored',
+  'restored with skipped versions',
+  'cooling',
+  'cold',
+  'lost messages',
+]);
+const DAY_MS = 86_400_000;
+
+/** Counts of what the histories have reached. */
+export class Tally {
+  entries = 0;
+  acceptedEntries = 0;
+  /** Commands that were accepted, and wrote rows. */
+  readonly effective = new Set<Type>();
+  /** Each is `TYPE in STATE`. */
+  readonly tried = new Set<string>();
+  /** Commands at which the release throws. */
+  readonly thrown: string[] = [];
+}
+
+interface Proposal {
+  readonly command: Command;
+  readonly format: number;
+}
+
+export class History {
+  readonly dice: Dice;
+  readonly contexts: string[];
+  /** The format of the cluster. */
+  format: number;
+  nowMs = 1_700_000_000_000;
+  readonly #name: string;
+  readonly #tally: Tally;
+  readonly #replicas: Replicas;
+  readonly #archive = new Archive();
+  readonly #habits: Habits;
+  /** Factors on the weights of the commands. */
+  readonly #liking: ReadonlyMap<Type, number>;
+  /** How likely a step raises the format. */
+  readonly #rise: number;
+  readonly #earlier: Proposal[] = [];
+
+  constructor(seed: number, { name, tally }: { name: string; tally: Tally }) {
+    const dice = (this.dice = new Dice(seed));
+    this.#name = name;
+    this.#tally = tally;
+    const tenant = dice.pick(['', '', 'acme']);
+    this.contexts = ['c', ...IDS.slice(0, 2)].map((id) => released.storedId(tenant, id));
+    this.#replicas = new Replicas(dice, this.contexts);
+    this.format = dice.pick([dice.between(1, LAST_FORMAT), dice.between(7, 10), LAST_FORMAT]);
+    this.#rise = dice.pick([0, 0.01, 0.03]);
+    this.#liking = new Map(TYPES.map((type) => [type, dice.pick([0.2, 1, 1, 3])]));
+    this.#habits = {
+      people: dice.pick([[''], ['ada'], ['', 'ada'], ['ada', 'bob'], ['', '', 'ada', 'bob', 'cy']]),
+      ids: dice.pick([0, 0, 0.5, 1]),
+      tools: dice.pick([0, 0.3, 0.8]),
+      files: dice.pick([0, 0, 0.15]),
+      tailKeep: dice.pick([0, 0, 3, 1000]),
+    };
+  }
+
+  scene(context: string, format = this.format): Scene {
+    const { dice, contexts, nowMs } = this;
+    const { rows } = this.#replicas;
+    return {
+      dice,
+      habits: this.#habits,
+      archive: this.#archive,
+      rows,
+      rowsOf: (id) => this.#replicas.rowsOf(id),
+      contexts,
+      context,
+      header: rows.header(context) ?? released.newHeader(nowMs),
+      config: rows.config(context) ?? released.DEFAULT_CONFIG,
+      person: this.format >= 9 ? dice.pick(this.#habits.people) : '',
+      nowMs,
+      format,
+    };
+  }
+
+  /** Ends early if the release throws. */
+  async play(steps: number): Promise<void> {
+    try {
+      for (let step = 0; step < steps; step++) await this.#step();
+    } catch (error) {
+      if (!(error instanceof ReleaseError)) throw error;
+    }
+  }
+
+  async #step(): Promise<void> {
+    const { dice, contexts } = this;
+    if (dice.chance(this.#rise))
+      this.format = Math.min(LAST_FORMAT, this.format + dice.pick([1, 1, 3]));
+    this.nowMs += dice.chance(0.04) ? dice.pick([70_000, 4e6, 3 * DAY_MS]) : dice.between(0, 900);
+    const context = dice.pick(dice.chance(0.5) ? contexts.slice(0, 1) : contexts);
+    const scene = this.scene(context);
+    if (dice.chance(0.03)) takeBackup(scene);
+    this.#probe(scene);
+    if (dice.chance(0.04) && this.#earlier.length > 0)
+      await this.#send(dice.pick(this.#earlier.slice(-12)));
+    else if (dice.chance(0.012) && this.format >= 8) await this.cool(context);
+    else if (dice.chance(0.003)) await this.bury(context);
+    else if (dice.chance(0.02) && this.#isSpent(scene)) this.#replace(context);
+    else await this.run(this.#chooseType(scene), context);
+  }
+
+  /** Makes a command of this type, and sends it now or later. */
+  async run(type: Type, context: string): Promise<void> {
+    const { dice } = this;
+    const older = dice.between(Math.min(firstFormatOf(type), this.format), this.format);
+    const format = dice.chance(0.05) ? older : this.format;
+    const scene = this.scene(context, format);
+    const proposal = { command: this.#withRequest(scene, MAKERS[type](scene)), format };
+    // A late `purge_done` could end a later purge, whose rows are still there.
+    const mayBeLate = proposal.command.type !== 'purge_done';
+    if (mayBeLate) this.#earlier.push(proposal);
+    if (!mayBeLate || dice.chance(0.97)) await this.propose(proposal.command, format);
+  }
+
+  /** Sends a command, and again after fetching what it needs. */
+  async propose(command: Command, format = this.format): Promise<Reply> {
+    let reply = await this.#send({ command, format });
+    for (let attempt = 0; attempt < 4 && !reply.ok && this.dice.chance(0.85); attempt++) {
+      const remedies = this.#remediesOf(this.scene(command.context), reply);
+      if (remedies.length === 0) break;
+      for (const remedy of remedies) await this.#send({ command: remedy, format: this.format });
+      reply = await this.#send({ command, format });
+    }
+    return reply;
+  }
+
+  /** Ends the work on a context, and begins to move it to the archive. */
+  async cool(context: string): Promise<void> {
+    for (let round = 0; round < 2; round++) {
+      this.nowMs += 70_000;
+      const { open, ended } = draftsOf(this.scene(context));
+      for (const draft of [...open, ...ended])
+        await this.propose({ type: 'draft_end', context, draft, reason: 'expired' });
+    }
+    const erasure: Type[] = this.scene(context).header.erasing ? ['erase_rows', 'erase_done'] : [];
+    const acks: Type[] = this.format >= 9 ? ['archive_ack', 'archive_trim'] : ['ack_archived'];
+    for (const type of [...erasure, ...acks, 'cool_begin'] as const) await this.run(type, context);
+  }
+
+  /** Takes a context through all stages of a purge. */
+  async bury(context: string): Promise<void> {
+    const stages = ['own_id', 'purge', 'purge_step', 'purge_done', 'forget'] as const;
+    for (const type of stages.filter((each) => firstFormatOf(each) <= this.format)) {
+      if (type === 'forget') this.nowMs += 3 * DAY_MS;
+      await this.run(type, context);
+    }
+  }
+
+  /** Compares commands without applying them, so that a rare state meets many before it ends. */
+  #probe(scene: Scene): void {
+    const states = statesOf(scene).map(([name]) => name);
+    const share = states.some((state) => RARE_STATES.has(state)) ? 0.08 : 0.01;
+    for (const type of this.#knownTypes().filter(() => this.dice.chance(share))) {
+      const proposal = {
+        command: this.#withRequest(scene, MAKERS[type](scene)),
+        format: this.format,
+      };
+      try {
+        this.#replicas.probe(this.#encode(proposal));
+      } catch (error) {
+        this.#report(error, proposal, states);
+      }
+      for (const state of states) this.#tally.tried.add(`${type} in ${state}`);
+    }
+  }
+
+  #knownTypes(): Type[] {
+    return TYPES.filter((type) => firstFormatOf(type) <= this.format);
+  }
+
+  #remediesOf(scene: Scene, reply: Reply): Command[] {
+    if (reply.ok) return [];
+    if (reply.code === 'image_needed') return [MAKERS.thaw(scene)];
+    if (reply.code === 'attachment_missing') return FILES.map((file) => attachOf(scene, file));
+    if (reply.code !== 'rows_needed' || reply.isLost === true) return [];
+    const isPostponed = reply.isOptional === true && this.dice.chance(0.3);
+    return [restoreMessagesOf(scene, isPostponed ? [] : reply.ranges)];
+  }
+
+  /** Mostly a command that is usual in the context's state, else any. */
+  #chooseType(scene: Scene): Type {
+    const { dice } = this;
+    const known = this.#knownTypes();
+    const states = statesOf(scene);
+    const isActive = states.some(([name]) => name === 'active');
+    if (dice.chance(isActive ? 0.15 : 0.3)) return dice.pick(known);
+    const weightOf = (type: Type): number =>
+      states.reduce((sum, [, { usual }]) => sum + (usual[type] ?? 0), 0) *
+      (this.#liking.get(type) ?? 1);
+    return dice.pick(known.flatMap((type) => Array<Type>(Math.ceil(weightOf(type))).fill(type)));
+  }
+
+  /** Whether the context may never be active again. */
+  #isSpent({ header }: Scene): boolean {
+    return header.status !== 'active' || header.lost !== undefined || this.dice.chance(0.1);
+  }
+
+  #replace(context: string): void {
+    const tenant = released.tenantOf(context);
+    const unused = IDS.map((id) => released.storedId(tenant, id)).find(
+      (id) => !this.contexts.includes(id) && this.#replicas.rows.header(id) === undefined,
+    );
+    this.contexts[this.contexts.indexOf(context)] = unused ?? context;
+  }
+
+  /** Adds the origin and the incarnation. */
+  #withRequest({ dice, person, nowMs, header }: Scene, command: Command): Command {
+    const hasOrigin = this.format >= 9 && WITH_ORIGIN.has(command.type) && dice.chance(0.95);
+    const beganAt = dice.chance(0.05) ? nowMs - DAY_MS : nowMs;
+    const incarnation = dice.chance(0.9) ? released.incarnationOf(header) : 1;
+    return {
+      ...(dice.chance(0.1) && { incarnation }),
+      ...command,
+      ...(hasOrigin && { origin: { person, beganAt } }),
+    };
+  }
+
+  #encode({ command, format }: Proposal): Uint8Array {
+    const data = released.encodeCommand(command, format);
+    // The clock of a new leader may be behind.
+    released.setStamp(data, this.dice.chance(0.02) ? this.nowMs - 5000 : this.nowMs);
+    return data;
+  }
+
+  /** Throws a difference together with its command. An error of the release is only counted. */
+  #report(cause: unknown, { command, format }: Proposal, states: readonly string[]): void {
+    const place = `${this.#name}, entry ${this.#replicas.index}, format ${format}`;
+    const facts = [place, `context: ${states.join(', ')}`, `command: ${show(command)}`];
+    const text = [...facts, String(cause)].join('\n');
+    if (!(cause instanceof ReleaseError)) throw new Error(text, { cause });
+    this.#tally.thrown.push(text);
+  }
+
+  async #send(proposal: Proposal): Promise<Reply> {
+    const { command } = proposal;
+    const tally = this.#tally;
+    const states = statesOf(this.scene(command.context)).map(([name]) => name);
+    const { reply, writes } = await this.#replicas.apply(this.#encode(proposal)).catch((error) => {
+      this.#report(error, proposal, states);
+      throw error;
+    });
+    for (const { table, context, key, value } of writes) {
+      if (table === 'message' && value !== null)
+        this.#archive.messagesOf(context).set(Number(key), value);
+    }
+    tally.entries++;
+    if (reply.ok) tally.acceptedEntries++;
+    if (reply.ok && writes.length > 0) tally.effective.add(command.type);
+    for (const state of states) tally.tried.add(`${command.type} in ${state}`);
+    return reply;
+  }
+}
