@@ -2,8 +2,8 @@
  * Pure state machine of conversations: a command in; rows, events and a reply out. Imports only itself and src/base.
  */
 export * from './records/index.ts';
-export { apply, withHeader } from './commands/apply.ts';
-export { isChange, withChangeIndex } from './commands/feed-events.ts';
+export { apply, applyEntry } from './commands/apply.ts';
+export { hasContent } from './commands/table.ts';
 export { ROOT_FIELD } from './commands/purge.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';

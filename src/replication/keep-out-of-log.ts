@@ -8,11 +8,11 @@ import {
   commandHead,
   decodeCommand,
   formatOf,
+  hasContent,
   isFenced,
   newestFence,
   stampOf,
   typeOf,
-  withHeader,
   type Command,
   type ContextHeader,
   type Fence,
@@ -20,29 +20,6 @@ import {
   type Rows,
 } from '../contexts/index.ts';
 import { unpackCommand } from '../ingest/index.ts';
-
-/** Commands with content of clients. */
-const WITH_CONTENT = new Set<string | undefined>([
-  'put',
-  'append',
-  'edit',
-  'patch_message',
-  'compact',
-  'summarise',
-  'attach',
-  'draft_open',
-  'draft_add',
-  'draft_finish',
-  'call_begin',
-  'call_end',
-  'restore_messages',
-  'cool',
-  'cool_sweep',
-  'thaw',
-  'salvage',
-  'purge_owned',
-  'erase_author',
-] satisfies Command['type'][]);
 
 /** The fence that a stamped command will set; else null. */
 export function fenceIn(data: Uint8Array): Fence | null {
@@ -66,15 +43,20 @@ export function screen(
   const isLate = origin !== undefined && origin.beganAt < newestFence(stored, proposed);
   const late = isLate ? decodeCommand(plain) : null;
   if (late !== null && isFenced(stored, late, proposed)) return { ok: false, code: 'write_fenced' };
+  if (type === undefined || !hasContent(type)) return null;
   // A copy or a restore has another context's content, whose erasure does not clean this group.
   const isCopy = type === 'copy' || type === 'restore';
-  if (!isCopy && !WITH_CONTENT.has(type)) return null;
   const header = stored.header(context);
   const isSuspect = isCopy ? header?.status !== 'copying' : mayHaveHadErasure(header);
   const command = isSuspect ? decodeCommand(plain) : null;
   if (command === null || (header === undefined && creates(command))) return null;
   // Without the cache of heads, which would keep the command's messages.
-  const rows = withHeader(stored, context, header);
+  const rows: Rows = {
+    header: (id) => stored.header(id),
+    config: (id) => stored.config(id),
+    get: (table, id, key) => stored.get(table, id, key),
+    ids: (id) => stored.ids?.(id),
+  };
   const { reply, writes } = apply(rows, stampOf(data), command, formatOf(data));
   // The entry alone renews a draft.
   return writes.length > 0 || (type === 'draft_open' && reply.ok) ? null : reply;

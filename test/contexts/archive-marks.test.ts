@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import type { ArchiveAck, ContextHeader } from '../../src/contexts/records/index.ts';
 import {
   acknowledged,
-  ackArchived,
   hasTrimmable,
   isPending,
   isTrimmed,
@@ -13,6 +12,7 @@ import {
   unarchivedHeader,
 } from '../../src/contexts/records/archive/archive-marks.ts';
 import { created } from '../support/contexts-fixture.ts';
+import { apply } from '../../src/contexts/index.ts';
 
 type Change = { readonly [Field in keyof ContextHeader]?: unknown };
 
@@ -34,11 +34,12 @@ const headerWith = (change: Change = {}) =>
 function ack(change: Change, acks = [ACK], tailKeep = 0) {
   const header = headerWith(change);
   const rows = { header: () => header, get: () => undefined };
-  const { writes, reply } = ackArchived(
-    rows as never,
-    { type: 'ack_archived', context: 'c', acks, tailKeep },
-    NOW,
-  );
+  const { writes, reply } = apply(rows as never, NOW, {
+    type: 'ack_archived',
+    context: 'c',
+    acks,
+    tailKeep,
+  });
   const trimmed = writes.filter(({ table }) => table === 'message').map(({ key }) => key);
   return { reply, trimmed, isListed: writes.some(({ table }) => table === 'unarchived') };
 }

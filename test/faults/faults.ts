@@ -121,8 +121,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     test: 'a node that hears no other founds only a cluster of one',
   },
   'clock-in-apply': {
-    source: 'src/contexts/commands/apply.ts',
-    from: 'Math.max(validStamp(stampMs),',
+    source: 'src/contexts/commands/transaction.ts',
+    from: 'Math.max(stampMs,',
     to: 'Math.max(Date.now(),',
     file: 'test/contexts/apply.test.ts',
     test: 'stamps never go back within a context',
@@ -171,7 +171,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'new-rules-in-old-format': {
     source: 'src/contexts/commands/apply.ts',
-    from: "hasRule(format, 'windowFloor') &&",
+    from: "!tx.has('windowFloor') ||",
     to: '',
     file: 'test/contexts/refill.test.ts',
     test: 'brings back the task after a rewind to a window from before the upgrade',
@@ -444,7 +444,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'ignore-fence': {
     source: 'src/contexts/commands/apply.ts',
-    from: 'isFenced(stored, command)',
+    from: 'isFenced(tx.stored, command)',
     to: 'false',
     file: 'test/contexts/erasure/people.test.ts',
     test: 'a write that began before the erasure of its person is refused',
@@ -464,8 +464,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     test: 'a late end learns whether its call was lost, and is refused with chunks',
   },
   'answer-withdrawn-question': {
-    source: 'src/contexts/commands/withdrawn-questions.ts',
-    from: "type === 'message_replaced' || ",
+    source: 'src/contexts/commands/consequences/withdrawn-questions.ts',
+    from: "'message_replaced', ",
     to: '',
     file: 'test/gateway/turns/withdrawals.test.ts',
     test: 'no stored answer follows a question that the model was not asked',
@@ -534,8 +534,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     test: 'the sums count each call once, and lose those of a removed context',
   },
   'unreported-purge': {
-    source: 'src/contexts/commands/feed-events.ts',
-    from: 'isVisible(header) || isVisible(stored.header(command.context))',
+    source: 'src/contexts/commands/consequences/feed-events.ts',
+    from: 'isVisible(header) || isVisible(former)',
     to: 'isVisible(header)',
     file: 'test/catalog/changes/kinds.test.ts',
     test: 'every change in the life of a context is reported',

@@ -1,13 +1,6 @@
 /** Stand-ins for tests of a Machine: its storage, and the rows that it must end with. */
 import { setImmediate as turn } from 'node:timers/promises';
-import {
-  withChangeIndex,
-  type Command,
-  type Outcome,
-  type RowKey,
-  type Table,
-  type Write,
-} from '../../src/contexts/index.ts';
+import { type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
 import { MemoryRows } from '../support/contexts-fixture.ts';
 
 /** Rows of all groups in memory, as Machine needs them of Storage. */
@@ -72,7 +65,5 @@ export class MemoryStorage {
 
 /** What a Machine stores, without its cache. All entries of these tests have the index 1. */
 export class PlainRows extends MemoryRows {
-  protected override decided(command: Command, outcome: Outcome): Outcome {
-    return withChangeIndex(this, { command, outcome, format: this.format, index: 1 });
-  }
+  protected override readonly index = 1;
 }

@@ -3,7 +3,7 @@ import './seed.ts';
 import assert from 'node:assert/strict';
 import { partType } from '../../src/messages/part-types.ts';
 import { classifyPart } from '../../src/messages/tool-parts.ts';
-import { COMMAND_FORMAT, RoleKind, apply, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Reply, type RowKey, type Rows, type Table, usedTokens, needsCompaction, type WindowView, type ProjectionQuery } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, RoleKind, applyEntry, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Reply, type RowKey, type Rows, type Table, usedTokens, needsCompaction, type WindowView, type ProjectionQuery } from '../../src/contexts/index.ts';
 import { withRules } from '../../src/contexts/records/context-record.ts';
 
 const encoder = new TextEncoder();
@@ -16,6 +16,8 @@ export class MemoryRows implements Rows {
   windows = 0;
   /** Format of the commands from now on. */
   format = COMMAND_FORMAT;
+  /** The Raft index of every command, for the feed's `changeIndex`. */
+  protected readonly index: number | undefined;
   /** The header decoded last. */
   #decoded: { readonly row: Uint8Array; readonly header: ContextHeader } | null = null;
 
@@ -41,18 +43,13 @@ export class MemoryRows implements Rows {
     const bytes = encodeCommand(command, this.format);
     setStamp(bytes, stampMs);
     const decoded = decodeCommand(bytes) ?? assert.fail('the command does not decode');
-    const outcome = this.decided(decoded, apply(this, stampOf(bytes), decoded, this.format));
+    const outcome = applyEntry(this, { command: decoded, stampMs: stampOf(bytes), format: this.format, index: this.index });
     for (const { table, context, key, value } of outcome.writes) {
       if (value === null) this.stored.delete(`${table}|${context}|${key}`);
       else this.stored.set(`${table}|${context}|${key}`, Uint8Array.from(value));
     }
     this.applied(command, outcome);
     if (outcome.header !== null) assert.deepEqual(outcome.header, this.header(command.context));
-    return outcome;
-  }
-
-  /** The outcome to store. */
-  protected decided(_command: Command, outcome: Outcome): Outcome {
     return outcome;
   }
 

@@ -11,25 +11,24 @@ import { cutWindow, isFull, needsTexts, removeLateResults, SHRUNK_BYTES_STEP } f
 import type { CutInput, CutWindow } from '../window/cut-window.ts';
 import { incarnationOf, type ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
-import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
-import type { Step } from './edit-messages.ts';
-import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
-import { eraseReplacements } from './erase-replacements.ts';
+import { removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
+import type { Changed } from './edit-messages.ts';
+import { canErase, eraseAfter, eraseMessage } from './erase-messages.ts';
 import { editAt } from '../records/window-history.ts';
 import { isOfModel } from '../window/floor.ts';
 import { withAuthorsOfRewound } from './people/original-authors.ts';
 import { isAnothersKey } from './people/keys-of-others.ts';
-import { asImported } from './imports.ts';
+import { markImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { findLargeTexts } from '../records/large-texts.ts';
 import { encodeMessageRow, messageOf, validMessages } from '../records/message.ts';
 import type { Link, NewMessage, Place } from '../records/message.ts';
 import { idsOf, indexedSeq, seqOfId } from '../records/message-ids.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
+import { refuse, windowEvent } from '../records/outcome.ts';
+import type { Reply, Target } from '../records/outcome.ts';
 import { currentMessage, Removals } from '../records/past-messages.ts';
 import { isByPolicy, isRefillDue, refill } from '../window/refill.ts';
-import { HotRows } from './restore-messages.ts';
+import { rowsNeeded } from './restore-messages.ts';
 import { cutBySummary, withoutNext } from './summarise.ts';
 import { minus, withRange } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
@@ -37,35 +36,43 @@ import { shrunkResults, tokensShownOf } from '../window/shrink-results.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCut, taskRules } from '../records/window-history.ts';
-import { RowSource, withWrites } from '../window/window-items.ts';
+import { RowSource } from '../window/window-items.ts';
 import { extendsSystemPrompt } from '../window/what-is-the-system-prompt.ts';
 import { inWindow, logRanges, sameWindow } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
+import { create } from './put.ts';
+import type { Transaction } from './transaction.ts';
 
 const KEY_UNITS_MAX = 256;
 const DIGEST_BYTES_MAX = 64;
 /** The highest FASTPACA_MAX_DEPTH. The merge is recursive. */
 const PATCH_DEPTH_MAX = 512;
 
-export function append(target: Target, command: CommandOf<'append'>): Outcome {
+export function append(tx: Transaction, command: CommandOf<'append'>): Reply {
+  if (tx.header === undefined) {
+    const created = command.create === null ? refuse('context_not_found') : create(tx, command.create);
+    if (!created.ok) return created;
+  }
+  const target = tx.target();
   const { header, config } = target;
   const { idempotency, model, ifVersion, rewindTo } = command;
   const first = idempotency === null ? null : findAnswer(target, idempotency.key);
   if (idempotency !== null && first !== null) {
     const { digest, firstSeq, firstVersion, tokens, seqs, versions } = first;
     if (!equalBytes(digest, idempotency.digest) || isAnothersKey(target, command, first)) return refuse('idempotency_conflict');
-    return answer({ ok: true, type: 'append', firstSeq, firstVersion, tokens, replayed: true, ...(seqs.length === 0 ? {} : { seqs, versions }) });
+    return { ok: true, type: 'append', firstSeq, firstVersion, tokens, replayed: true, ...(seqs.length === 0 ? {} : { seqs, versions }) };
   }
   if (header.status !== 'active') return refuse('context_tombstoned');
   if (command.firstSentAt !== undefined && command.firstSentAt < keysLostAt(target)) return refuse('retry_erased');
-  if (model !== config.model) return answer({ ok: false, code: 'model_mismatch', model: config.model });
-  if (ifVersion >= 0 && ifVersion !== header.version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: header.version });
-  if (rewindTo > header.lastSeq) return answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
+  if (model !== config.model) return { ok: false, code: 'model_mismatch', model: config.model };
+  if (ifVersion >= 0 && ifVersion !== header.version) return { ok: false, code: 'conflict', expected: ifVersion, found: header.version };
+  if (rewindTo > header.lastSeq) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   const isKeyValid = idempotency === null || (idempotency.key.length <= KEY_UNITS_MAX && idempotency.digest.length <= DIGEST_BYTES_MAX);
   if (!isKeyValid || !validMessages(command.messages, rewindTo === -1 ? 1 : 0) || (command.erase && rewindTo === -1)) return refuse('invalid_command');
   if (command.erase && !canErase(target)) return refuse('erasures_pending');
-  const outcome = rewindTo === -1 && areNew(target, command.messages) ? addMessages(target, command) : changeAndAdd(target, command);
-  return command.imported === undefined ? outcome : asImported(outcome, target, command.imported);
+  const reply = rewindTo === -1 && areNew(target, command.messages) ? addMessages(tx, command, { before: header }) : changeAndAdd(tx, command);
+  if (reply.ok && command.imported !== undefined) markImported(tx, target, command.imported);
+  return reply;
 }
 
 /** Time at which the context last lost idempotency keys, together with their messages: by a `clear` or a restore. 0: never. */
@@ -82,29 +89,21 @@ function areNew({ rows, context, header }: Target, messages: readonly NewMessage
 }
 
 /** Takes back messages, replaces those whose ids are current, and adds the others. */
-function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
-  const { context, header } = target;
-  const steps: Step[] = [];
-  const hot = new HotRows(target);
-  let now: Target = { ...target, rows: hot };
-  const { get, add } = withWrites(hot, []);
-  const rows: Rows = { get, header: () => now.header, config: (id) => hot.config(id), ids: (id) => hot.ids(id) };
-  const take = (step: Step): void => {
-    steps.push(step);
-    add(step.writes);
-    now = { ...target, header: step.header, rows };
-  };
-  if (command.rewindTo !== -1) take(rewind(now, command.rewindTo));
-  if (command.erase) take(eraseAfter(now, command.rewindTo));
-  // Erased content must not be restored first, so this step does not read through `hot`.
-  if (command.erase && command.rewindTo < header.lastSeq) take(eraseReplacements(steps.reduce(afterStep, target)));
-  const firstVersion = now.header.version + 1;
+function changeAndAdd(tx: Transaction, command: CommandOf<'append'>): Reply {
+  const start = tx.target();
+  const { context, header } = start;
+  if (command.rewindTo !== -1) rewind(tx, command.rewindTo);
+  if (command.erase && command.rewindTo < header.lastSeq) eraseAfter(tx, command.rewindTo);
+  const firstVersion = tx.target().header.version + 1;
   const added: NewMessage[] = [];
   const ids = new Set<string>();
   const refused: { readonly seq: number; readonly id: string }[] = [];
+  let isMetadata = command.rewindTo === -1;
   // Only the originals tell whose the copies are, so a room restores even those that it is about to erase.
-  const messages = command.rewindTo === -1 ? command.messages : withAuthorsOfRewound(target, command, hot);
+  const authored = (): readonly NewMessage[] => (command.rewindTo === -1 ? command.messages : withAuthorsOfRewound(start, command, start.rows));
+  const messages = tx.has('allCopiesKeepAuthors') ? authored() : tx.ignoringMisses(authored);
   const placed = messages.map((message): Placed | null => {
+    const now = tx.target();
     const id = textOf(message.idText);
     const seq = id === '' ? 0 : seqOfId(now.rows, context, message.idText);
     const isRepeated = ids.has(id);
@@ -112,21 +111,20 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
     if ((seq > 0 && !command.upsert) || isRepeated) refused.push({ seq, id });
     const unchanged = seq === 0 ? 0 : versionWith(now, seq, message);
     if (unchanged > 0) return { seq, version: unchanged };
-    const step = seq === 0 ? null : replaceMessage(now, seq, message);
-    if (step === null) {
+    const replaced = seq === 0 ? null : replaceMessage(tx, seq, message);
+    if (replaced === null) {
       added.push(message);
       return null;
     }
-    take(step);
-    return { seq, version: step.header.version };
+    isMetadata &&= replaced === 'metadata';
+    return { seq, version: now.header.version + 1 };
   });
-  const refusal = hot.refusal(now.header.window);
+  const changed = tx.target().header;
+  const refusal = rowsNeeded(tx, start, changed.window);
   if (refusal !== null) return refusal;
-  if (refused[0] !== undefined) return answer({ ok: false, code: 'message_exists', ...refused[0] });
-  const before = steps.every(({ isMetadata }) => isMetadata) ? now.header : header;
-  const outcome = addMessages(steps.length === 0 ? target : now, { ...command, messages: added }, { before, answered: { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, now.header) } });
-  if (!outcome.reply.ok) return outcome;
-  return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
+  if (refused[0] !== undefined) return { ok: false, code: 'message_exists', ...refused[0] };
+  const answered = { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, changed) };
+  return addMessages(tx, { ...command, messages: added }, { before: isMetadata ? changed : header, answered });
 }
 
 interface Placed {
@@ -141,72 +139,61 @@ function numbered(placed: readonly (Placed | null)[], { lastSeq, version }: Cont
 }
 
 /** Replaces or removes one message. */
-export function edit(target: Target, command: CommandOf<'edit'>): Outcome {
+export function edit(tx: Transaction, command: CommandOf<'edit'>): Reply {
+  const target = tx.target();
   const { rows, context, header, config } = target;
   const { idText, message, model, ifVersion } = command;
-  if (message !== null && model !== config.model) return answer({ ok: false, code: 'model_mismatch', model: config.model });
-  if (ifVersion >= 0 && ifVersion !== header.version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: header.version });
+  if (message !== null && model !== config.model) return { ok: false, code: 'model_mismatch', model: config.model };
+  if (ifVersion >= 0 && ifVersion !== header.version) return { ok: false, code: 'conflict', expected: ifVersion, found: header.version };
   if (message !== null && !validMessages([message], 1)) return refuse('invalid_command');
-  const hot = new HotRows(target);
-  const seq = command.seq === 0 ? seqOfId(hot, context, idText) : command.seq;
-  const other = message === null || message.idText.length === 0 ? 0 : seqOfId(hot, context, message.idText);
-  const unnamed = hot.refusal(header.window);
+  const seq = command.seq === 0 ? seqOfId(rows, context, idText) : command.seq;
+  const other = message === null || message.idText.length === 0 ? 0 : seqOfId(rows, context, message.idText);
+  const unnamed = rowsNeeded(tx, target, header.window);
   if (unnamed !== null) return unnamed;
-  if (other !== 0 && other !== seq) return answer({ ok: false, code: 'message_exists', seq: other, id: textOf(message?.idText ?? idText) });
-  if (message !== null && versionWith({ ...target, rows: hot }, seq, message) > 0) return answer({ ok: true, type: 'edit', seq, version: header.version, tokens: message.tokens });
+  if (other !== 0 && other !== seq) return { ok: false, code: 'message_exists', seq: other, id: textOf(message?.idText ?? idText) };
+  const reply = (): Reply => ({ ok: true, type: 'edit', seq, version: tx.target().header.version, tokens: message?.tokens ?? 0 });
+  if (message !== null && versionWith(target, seq, message) > 0) return reply();
   const erases = command.erase && message === null;
   if (erases && !canErase(target)) return refuse('erasures_pending');
+  const change = (): Changed => (message === null ? removeMessage(tx, seq) : replaceMessage(tx, seq, message));
   // Erased content must not be restored first.
-  const changed = message === null ? removeMessage(erases ? target : { ...target, rows: hot }, seq) : replaceMessage({ ...target, rows: hot }, seq, message);
-  const refusal = hot.refusal((changed?.header ?? header).window);
+  const changed = erases ? tx.ignoringMisses(change) : change();
+  const refusal = rowsNeeded(tx, target, tx.target().header.window);
   if (refusal !== null) return refusal;
-  if (changed === null) return erases && new Removals(rows, context).versionOf(seq) > 0 ? eraseRemoved(target, seq) : answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
-  const step = erases ? joined(changed, eraseMessage(afterStep(target, changed), seq)) : changed;
-  const reply = { ok: true, type: 'edit', seq, version: step.header.version, tokens: message?.tokens ?? 0 } as const;
+  // A message that was removed before can still be erased.
+  if (changed === null && !(erases && new Removals(rows, context).versionOf(seq) > 0)) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
+  if (erases) eraseMessage(tx, seq);
+  if (changed === 'content') {
+    const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header });
+    return cut.ok ? reply() : cut;
+  }
   // A cut may be due, for example after new settings. It waits for the next message.
-  if (step.isMetadata) return { reply, header: step.header, config: null, writes: step.writes, events: [...step.events, windowEvent(context, step.header, config, true)] };
-  const outcome = addMessages(afterStep(target, step), { messages: [], idempotency: null }, { before: header });
-  if (!outcome.reply.ok) return outcome;
-  return { ...outcome, reply, writes: [...step.writes, ...outcome.writes], events: [...step.events, ...outcome.events] };
+  const { header: after } = tx.target();
+  if (after.version !== header.version) tx.emit(windowEvent(context, after, config, true));
+  return reply();
 }
 
 /** Merges here, and not at the edge, so that concurrent patches keep each other's keys. */
-export function patchMessage(target: Target, command: CommandOf<'patch_message'>): Outcome {
-  const { context, header, config } = target;
+export function patchMessage(tx: Transaction, command: CommandOf<'patch_message'>): Reply {
+  const target = tx.target();
+  const { rows, context, header, config } = target;
   const { idText, bytesMax } = command;
   const patch = textOf(command.patchText);
   const isWhole = valueEnd(patch, 0, PATCH_DEPTH_MAX) === patch.length;
   if (!isWhole || !isObject(parseOr(patch, null))) return refuse('invalid_command');
-  const hot = new HotRows(target);
-  const seq = command.seq === 0 ? seqOfId(hot, context, idText) : command.seq;
-  const row = currentMessage(hot, context, seq)?.row;
+  const seq = command.seq === 0 ? seqOfId(rows, context, idText) : command.seq;
+  const row = currentMessage(rows, context, seq)?.row;
   const missing = { ok: false, code: 'message_not_found', lastSeq: header.lastSeq } as const;
-  if (row === undefined) return hot.refusal(header.window) ?? answer(missing);
+  if (row === undefined) return rowsNeeded(tx, target, header.window) ?? missing;
   const message = messageOf(row);
   // The stand-in of a large object has none of its keys, and the object does not fit the message.
   let meetsStandIn = false;
   const merged = mergePatch(textOf(message.metadataText), patch, (value) => (meetsStandIn ||= value.startsWith('"') && findLargeTexts(encodeUtf8(value)).length > 0));
   const metadataText = encodeUtf8(merged);
   const growth = metadataText.length - message.metadataText.length;
-  if (meetsStandIn || (growth > 0 && row.metadataEnd - row.roleStart + growth > bytesMax)) return answer({ ok: false, code: 'message_full', bytesMax });
+  if (meetsStandIn || (growth > 0 && row.metadataEnd - row.roleStart + growth > bytesMax)) return { ok: false, code: 'message_full', bytesMax };
   const fields = { seq, idText, ifVersion: -1, model: config.model, erase: false };
-  return edit(target, { type: 'edit', context, ...fields, message: { ...message, metadataText } });
-}
-
-function joined(first: Step, second: Step): Step {
-  return { header: second.header, writes: [...first.writes, ...second.writes], events: [...first.events, ...second.events] };
-}
-
-function eraseMessage(target: Target, seq: number): Step {
-  const listed = eraseRange(target, { fromSeq: seq, endSeq: seq + 1 });
-  return joined(listed, eraseReplacements(afterStep(target, listed)));
-}
-
-/** Erases a message that was removed before. The version changes only if a replacement is withdrawn. */
-function eraseRemoved(target: Target, seq: number): Outcome {
-  const { header, writes, events } = eraseMessage(target, seq);
-  const window = header.version === target.header.version ? [] : [windowEvent(target.context, header, target.config, true)];
-  return { header, writes, events: [...events, ...window], reply: { ok: true, type: 'edit', seq, version: header.version, tokens: 0 }, config: null };
+  return edit(tx, { type: 'edit', context, ...fields, message: { ...message, metadataText } });
 }
 
 interface Added {
@@ -216,10 +203,10 @@ interface Added {
   readonly answered?: { readonly messages: readonly NewMessage[]; readonly firstVersion: number; readonly placed: readonly Placed[] };
 }
 
-function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered }: Added = { before: target.header }): Outcome {
+function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered }: Added): Reply {
+  const target = tx.target();
   const { rows, context, header, config, stampMs } = target;
   const writes: Write[] = [];
-  const events: ContextEvent[] = [];
   const growth = new WindowGrowth(header);
   const calls = new CallTracker(rows, target, header.removedCount > 0 ? new Removals(rows, context) : null);
   let { lastSeq, version, cutCount } = header;
@@ -230,11 +217,12 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
     growth.add(message, lastSeq, links);
     const value = encodeMessageRow(message, { version, stampMs: message.givenMs ?? stampMs, writtenMs: stampMs, links, windowTokens: growth.tokens, windowCount: growth.count });
     writes.push({ table: 'message', context, key: lastSeq, value });
-    events.push({ type: 'message', context, seq: lastSeq, version, tokens: message.tokens, roleKind: message.roleKind });
+    tx.emit({ type: 'message', context, seq: lastSeq, version, tokens: message.tokens, roleKind: message.roleKind });
   }
   calls.flush(writes);
   const hasIds = header.hasIds || messages.some(({ idText }) => idText.length > 0);
   if (hasIds && indexedSeq(lastSeq) > indexedSeq(header.lastSeq)) writes.push(...idsOf(rows, context).added(rows, context, messages.map(({ idText }) => idText)));
+  tx.write(writes);
 
   const grown = growth.window();
   const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, askedAt: () => askedAt(target), tokensBefore: header.window.tokens, tokens: grown.tokens });
@@ -243,14 +231,14 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, ...taskRules(header), early: isNew ? (paced?.cut ?? null) : null };
   const shrunkBytes = header.rules === undefined ? 0 : (header.rules.shrunkBytes ?? 0) + growth.shrunkBytes;
   const isHeavy = shrunkBytes > SHRUNK_BYTES_STEP;
-  const plain = cutIfDue(target, input, { doubtful: growth.doubtful, writes, isHeavy });
+  const plain = cutIfDue(target, input, { doubtful: growth.doubtful, written: tx.rows, isHeavy });
   const isDue = isNew && isRefillDue(target);
   // Late results must leave first: the refill waits for the next append.
-  const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, writes }) : null;
-  if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, incarnation: incarnationOf(before), isOptional: true });
+  const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, written: tx.rows }) : null;
+  if (refilled !== null && 'needed' in refilled) return { ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, incarnation: incarnationOf(before), isOptional: true };
   const hasSummary = config.policy.strategy === 'summary' && (header.summary?.next ?? grown.summary) !== undefined;
   const followsSummary = hasSummary && isNew && refilled?.cut == null && plain?.hasDropped === true;
-  const cut = followsSummary ? cutBySummary(target, input, writes) : (refilled?.cut ?? plain);
+  const cut = followsSummary ? cutBySummary(tx, input) : (refilled?.cut ?? plain);
   const window = cut?.window ?? grown;
   if (cut !== null && !sameWindow(grown, window)) {
     const record = {
@@ -267,13 +255,14 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
       tokensAfter: window.tokens,
       before: grown,
     };
-    writes.push({ table: 'cut', context, key: ++cutCount, value: encodeCut(record) });
+    tx.write([{ table: 'cut', context, key: ++cutCount, value: encodeCut(record) }]);
   }
   const seqs = (answered?.placed ?? []).map(({ seq }) => seq);
   const versions = (answered?.placed ?? []).map(({ version: each }) => each);
   const result = { firstSeq: header.lastSeq + 1, firstVersion: answered?.firstVersion ?? header.version + 1, tokens: (answered?.messages ?? messages).map(({ tokens }) => tokens) };
-  const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
-  const next = { ...(followsSummary ? withoutNext(header) : header), version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
+  const remembered = idempotency && rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions });
+  if (remembered !== null) tx.write(remembered.writes);
+  const next = { ...(followsSummary ? withoutNext(header) : header), version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...remembered?.ring };
   // Listings take 0 for no time.
   if (messages.length > 0 && hasRule(target.format, 'lastMessageTime')) next.lastMessageAt = Math.max(1, Math.min(messages.at(-1)?.givenMs ?? stampMs, stampMs));
   if (header.rules !== undefined && (refilled !== null || (cut !== null && isByPolicy(cut.kind)))) {
@@ -283,8 +272,9 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   if (next.rules !== undefined && shrunkBytes > 0) next.rules = { ...next.rules, shrunkBytes: isHeavy ? 0 : shrunkBytes };
   if (paced !== null) next.pace = { ...paced.pace, pinnedTokens: cut?.pinnedTokens ?? paced.pace.pinnedTokens };
   else if (next.pace !== undefined) delete next.pace;
-  events.push(windowEvent(context, next, config, needsCompaction(config, before.window.tokens, before)));
-  return { reply: { ok: true, type: 'append', ...result, replayed: false, ...(seqs.length === 0 ? {} : { seqs, versions }) }, events, writes, header: next, config: null };
+  tx.emit(windowEvent(context, next, config, needsCompaction(config, before.window.tokens, before)));
+  tx.setHeader(next);
+  return { ok: true, type: 'append', ...result, replayed: false, ...(seqs.length === 0 ? {} : { seqs, versions }) };
 }
 
 /** CutRecord.fromSeq and toSeq. */
@@ -301,12 +291,12 @@ function askedAt({ rows, context, header }: Target): number | null {
 }
 
 /** Runs the policy and removes late results; null where the window only grows. */
-function cutIfDue({ rows, context, header, config }: Target, given: Omit<CutInput, 'source'>, { doubtful, writes, isHeavy }: { readonly doubtful: readonly number[]; readonly writes: readonly Write[]; readonly isHeavy: boolean }): CutWindow | null {
+function cutIfDue({ context, header, config }: Target, given: Omit<CutInput, 'source'>, { doubtful, written, isHeavy }: { readonly doubtful: readonly number[]; readonly written: Rows; readonly isHeavy: boolean }): CutWindow | null {
   const { window: grown, late, early = null } = given;
   const hasNewLimit = (grown.shrink?.resultTokensMax ?? 0) !== (config.policy.savings?.resultTokensMax ?? 0);
   const mustShorten = isFull(grown) || isHeavy || hasNewLimit || early !== null;
   if (late.length === 0 && doubtful.length === 0 && !mustShorten && !compactionDue(config, grown, header)) return null;
-  const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, grown) ? undefined : rows.heads?.(context) });
+  const source = new RowSource(written, context, { heads: needsTexts(config, grown) ? undefined : written.heads?.(context) });
   const input = { source, ...given };
   if (mustShorten || config.policy.strategy !== 'manual') return cutWindow(input);
   const cut = removeLateResults({ ...input, doubtful, lastSeqBefore: header.lastSeq });

@@ -18,7 +18,13 @@ import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
 import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
-import { removalOf, rewindOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
+import {
+  removalOf,
+  rewindOf,
+  type Command,
+  type CommandOf,
+  type TurnChanges,
+} from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import { copiesWrite } from '../records/turns/copies.ts';
@@ -36,80 +42,71 @@ import {
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { ledgerWrites } from '../records/calls/ledger.ts';
 import { CostRows, resultOf, withResult } from '../records/calls/model-calls.ts';
-import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
+import { refuse, type Refusal, type Reply, type Target } from '../records/outcome.ts';
 import { callerIn, callerOf } from '../records/people/callers.ts';
-import type { Write } from '../records/tables.ts';
 import { windowNow } from '../records/window-history.ts';
 import { withAuthorsOfCopies } from './people/original-authors.ts';
 import { withAskersOfDraft } from './people/unfinished-answers.ts';
-import { HotRows } from './restore-messages.ts';
+import { rowsNeeded } from './restore-messages.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
 import { newDraft, refuseEnded } from './drafts.ts';
-import type { StepCommand, Transaction } from './transaction.ts';
+import type { Transaction } from './transaction.ts';
 
 type Begin = CommandOf<'call_begin'>;
 type End = CommandOf<'call_end'>;
 type Key = NonNullable<End['idempotency']>;
-type Refusal = Extract<Reply, { readonly ok: false }>;
 
 /** Maximum number of open calls aside (calls that store no message) per context. */
 const ASIDE_MAX = 256;
 const ENDED: Reply = { ok: true, type: 'call_end', wasLost: false };
 
-export function beginCall(tx: Transaction, command: Begin, format: number): Outcome {
+export function beginCall(tx: Transaction, command: Begin): Reply {
   const { context } = tx;
   const { call, create, turn } = command;
-  if (isRepetition(tx, command)) return answer(begunReply(tx.target()));
-  if (tx.header === undefined && create !== null) {
-    const put = { settings: create, ifConfigRevision: -1, mustExist: false };
-    tx.run({ type: 'put', context, ...put });
-  }
-  if (command.hasOwnId === true) tx.run({ type: 'own_id', context });
-  if (turn !== null && hasRule(format, 'keptTasks')) keepTasks(tx, format);
-  const refusal =
-    absenceOf(tx.header) ??
-    (turn === null ? listCallAside(tx, call) : takeTurn(tx, { call, turn, format }));
-  if (refusal !== null) return answer(refusal);
+  if (isRepetition(tx, command)) return begunReply(tx.target());
+  if (tx.header === undefined && create !== null)
+    tx.step({ type: 'put', context, settings: create, ifConfigRevision: -1, mustExist: false });
+  if (tx.header === undefined) return refuse('context_not_found');
+  if (command.hasOwnId === true) tx.step({ type: 'own_id', context });
+  if (turn !== null && tx.has('keptTasks')) keepTasks(tx);
+  const refusal = turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn);
+  if (refusal !== null) return refusal;
   const target = tx.target();
   const { version } = target.header;
-  const caller = hasRule(format, 'callers') && callerIn(target, command.origin);
-  const report = { ...command.report, ...caller, version };
-  const draft = { ...newDraft(command, { ...target, format }), call: report };
-  if (turn === null) tx.add({ writes: [draftWrite(tx, call, draft)] });
-  else openTurn(tx, { call, draft, format });
-  return tx.outcome(begunReply(target));
+  const caller = tx.has('callers') && callerIn(target, command.origin);
+  const draft = { ...newDraft(command, target), call: { ...command.report, ...caller, version } };
+  if (turn === null) tx.write([draftWrite(tx, call, draft)]);
+  else openTurn(tx, call, draft);
+  return begunReply(target);
 }
 
 /**
  * Stores the call's draft as the only open draft: `takeTurn` has ensured that there is no other.
  */
-function openTurn(
-  tx: Transaction,
-  { call, draft, format }: Omit<Taking, 'turn'> & { readonly draft: Draft },
-): void {
+function openTurn(tx: Transaction, call: string, draft: Draft): void {
   const { context } = tx;
   const { open, ended } = listDrafts(tx.rows, context);
   // A question with very many messages is split over several `call_begin` commands. The first
   // decides whether the draft is stored inside the list of drafts or in its own row, and the later
   // ones update it there.
-  const isInList = hasRule(format, 'turnDraftInList') && !open.includes(call);
+  const isInList = tx.has('turnDraftInList') && !open.includes(call);
   const writes = isInList
     ? [turnDraftWrite(tx, call, draft)]
     : [draftsWrite(tx, { open: [call], ended }), draftWrite(tx, call, draft)];
-  tx.add({ writes, events: [{ type: 'draft', context, draft: call }] });
+  tx.write(writes);
+  tx.emit({ type: 'draft', context, draft: call });
 }
 
-function keepTasks(tx: Transaction, format: number): void {
-  const { header } = tx;
-  if (!isVisible(header)) return;
+function keepTasks(tx: Transaction): void {
+  const { header } = tx.target();
   const next = header.version + 1;
-  const lacksOrder = hasRule(format, 'taskOrder') && header.taskOrderSince === undefined;
+  const lacksOrder = tx.has('taskOrder') && header.taskOrderSince === undefined;
   if (header.tasksSince !== undefined && !lacksOrder) return;
   const since = {
     tasksSince: header.tasksSince ?? next,
     ...(lacksOrder && { taskOrderSince: next }),
   };
-  tx.addWithHeader({ header: { ...header, ...since } });
+  tx.storeHeader({ ...header, ...since });
 }
 
 /**
@@ -137,27 +134,15 @@ function begunReply(target: Target): Reply {
   };
 }
 
-function absenceOf(header: ContextHeader | undefined): Refusal | null {
-  if (isVisible(header)) return null;
-  if (header === undefined) return { ok: false, code: 'context_not_found' };
-  return { ok: false, code: header.status === 'purged' ? 'context_purged' : 'context_exists' };
-}
-
 function listCallAside(tx: Transaction, call: string): Refusal | null {
   const others = listAside(tx.rows, tx.context);
   if (others.length >= ASIDE_MAX)
     return { ok: false, code: 'too_many_drafts', open: others.length };
-  tx.add({ writes: [asideWrite(tx.context, [...others, call])] });
+  tx.write([asideWrite(tx.context, [...others, call])]);
   return null;
 }
 
-interface Taking {
-  readonly call: string;
-  readonly turn: TurnChanges;
-  readonly format: number;
-}
-
-function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | null {
+function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | null {
   const { context } = tx;
   const before = tx.target();
   const drafts = listDrafts(before.rows, context);
@@ -169,17 +154,15 @@ function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | nu
   const refusal =
     keyRefusal(before, turn.idempotency) ??
     turnRefusal(before.header, open, turn) ??
-    staleRefusal(before.header, turn, format);
+    staleRefusal(before, turn);
   if (refusal !== null) return refusal;
-  const hot = new HotRows(before);
-  const authored = withAuthorsOfCopies({ ...before, commandFormat: format }, turn, hot);
-  const needsOriginals =
-    hasRule(format, 'allCopiesKeepAuthors') && before.config.ownership !== undefined;
-  const missing = needsOriginals ? hot.refusal()?.reply : undefined;
-  if (missing?.ok === false) return missing;
+  const authored = withAuthorsOfCopies(before, turn, before.rows);
+  const needsOriginals = tx.has('allCopiesKeepAuthors') && before.config.ownership !== undefined;
+  const missing = needsOriginals ? rowsNeeded(tx, before) : null;
+  if (missing !== null) return missing;
   if (open.includes(turn.replaces)) giveWay(tx, turn.replaces);
-  for (const step of stepsOf(context, authored, format)) {
-    const reply = tx.run(step);
+  for (const step of stepsOf(tx, authored)) {
+    const reply = tx.step(step);
     if (!reply.ok) return reply;
   }
   if (turn.copies.length > 0) {
@@ -187,11 +170,11 @@ function takeTurn(tx: Transaction, { call, turn, format }: Taking): Refusal | nu
       original: seq,
       copy: before.header.lastSeq + 1 + index,
     }));
-    tx.add({ writes: [copiesWrite(tx.rows, context, copies)] });
+    tx.write([copiesWrite(tx.rows, context, copies)]);
   }
   moveBranches(tx, turn, before.header);
   if (turn.checksumKey !== undefined && before.header.checksumKey === undefined)
-    tx.addWithHeader({ header: { ...tx.target().header, checksumKey: turn.checksumKey } });
+    tx.storeHeader({ ...tx.target().header, checksumKey: turn.checksumKey });
   if (turn.idempotency !== null) rememberKey(tx, turn.idempotency, 0);
   return null;
 }
@@ -214,7 +197,7 @@ function turnRefusal(
  * Refuses a turn whose plan is outdated. The gateway may plan a turn from a stale read. The turn
  * then carries the settings revision that was read, which must still be the current one.
  */
-function staleRefusal(header: ContextHeader, turn: TurnChanges, format: number): Refusal | null {
+function staleRefusal({ header, format }: Target, turn: TurnChanges): Refusal | null {
   const expected = turn.put?.ifConfigRevision ?? -1;
   if (expected === -1 || !hasRule(format, 'checkedPlans')) return null;
   const { configRevision: found, version } = header;
@@ -227,12 +210,8 @@ function staleRefusal(header: ContextHeader, turn: TurnChanges, format: number):
   return null;
 }
 
-function stepsOf(
-  context: string,
-  { put, edits, append }: TurnChanges,
-  format: number,
-): StepCommand[] {
-  const steps: StepCommand[] = [];
+function stepsOf({ context, format }: Transaction, { put, edits, append }: TurnChanges): Command[] {
+  const steps: Command[] = [];
   // A `put` without settings only carries the expected revision. `staleRefusal` has checked that.
   const skipsPut = hasRule(format, 'checkedPlans') && Object.keys(put?.settings ?? {}).length === 0;
   if (put !== null && !skipsPut) steps.push({ type: 'put', context, ...put });
@@ -245,7 +224,7 @@ function stepsOf(
 function giveWay(tx: Transaction, id: string): void {
   const { context } = tx;
   const report = readDraft(tx.rows, context, id)?.call;
-  tx.run({ type: 'draft_end', context, draft: id, reason: 'deleted' });
+  tx.step({ type: 'draft_end', context, draft: id, reason: 'deleted' });
   if (report !== undefined) recordUnfinished(tx, report, { status: 'lost' });
 }
 
@@ -270,7 +249,6 @@ function keyRefusal(target: Target, key: Key | null): Refusal | null {
 function rememberKey(tx: Transaction, { key, digest }: Key, seq: number): void {
   const target = tx.target();
   const { header } = target;
-  const writes: Write[] = [];
   const remembered = {
     digest,
     firstSeq: seq,
@@ -279,8 +257,9 @@ function rememberKey(tx: Transaction, { key, digest }: Key, seq: number): void {
     seqs: [],
     versions: [],
   };
-  const ring = rememberAnswer(target, key, remembered, writes);
-  tx.addWithHeader({ writes, header: { ...header, ...ring } });
+  const { writes, ring } = rememberAnswer(target, key, remembered);
+  tx.write(writes);
+  tx.storeHeader({ ...header, ...ring });
 }
 
 function isWindowWhole({ header, config }: Target): boolean {
@@ -290,33 +269,31 @@ function isWindowWhole({ header, config }: Target): boolean {
   return window.tokens <= messageRoom(config.policy, config.tokenBudget, header);
 }
 
-export function endCall(tx: Transaction, command: End, format: number): Outcome {
+export function endCall(tx: Transaction, command: End): Reply {
   const { context } = tx;
   const { call, report, chunks, idempotency, takeBack } = command;
-  const absence = absenceOf(tx.header);
-  if (absence !== null) return answer(absence);
   const draft = readDraft(tx.rows, context, call);
   if (draft?.state !== 'open' || draft.call === undefined) return endLate(tx, command, draft);
   // Refusals are ignored here: the answer must be stored even if the draft is full.
-  for (const write of chunks) tx.run({ type: 'draft_add', context, draft: call, ...write });
+  for (const write of chunks) tx.step({ type: 'draft_add', context, draft: call, ...write });
   // A draft without chunks has nothing for clients to read, so it is deleted now. An ended draft
   // would be kept for a while, and need a third command to delete it.
   const hasReaders = chunks.length > 0 || draft.rowCount > 0;
   if (!hasReaders) discardCall(tx, call);
-  const target = { ...tx.target(), commandFormat: format };
+  const target = tx.target();
   // The usage report nearly always refers to the current window, so capture that window now. Once
   // the answer is appended, it would have to be rebuilt from the stored rows.
-  const view = hasRule(format, 'reportOfPresentWindow') ? windowNow(tx.rows, context) : null;
+  const view = tx.has('reportOfPresentWindow') ? windowNow(tx.rows, context) : null;
   const answered = command.answer && withAskersOfDraft(target, draft, command.answer);
   const reply = storeAnswer(tx, { ...command, answer: answered }, hasReaders);
-  if (!reply.ok) return answer(reply);
+  if (!reply.ok) return reply;
   markAnswer(tx, command);
   const refusal = takeBack === null ? null : takeBackQuestion(tx, takeBack);
-  if (refusal !== null) return answer(refusal);
+  if (refusal !== null) return refusal;
   if (idempotency !== null) rememberKey(tx, idempotency, tx.target().header.lastSeq);
   if (report !== null)
-    tx.run({ type: 'model_call', context, ...report, ...callerOf(draft.call), view });
-  return tx.outcome(ENDED);
+    tx.step({ type: 'model_call', context, ...report, ...callerOf(draft.call), view });
+  return ENDED;
 }
 
 function storeAnswer(
@@ -325,16 +302,16 @@ function storeAnswer(
   hasDraft: boolean,
 ): Reply {
   const { context } = tx;
-  if (!hasDraft) return append === null ? ENDED : tx.run({ type: 'append', context, ...append });
-  if (append === null) return tx.run({ type: 'draft_end', context, draft, reason: 'deleted' });
-  return tx.run({ type: 'draft_finish', context, draft, append });
+  if (!hasDraft) return append === null ? ENDED : tx.step({ type: 'append', context, ...append });
+  if (append === null) return tx.step({ type: 'draft_end', context, draft, reason: 'deleted' });
+  return tx.step({ type: 'draft_finish', context, draft, append });
 }
 
 function markAnswer(tx: Transaction, { marks }: End): void {
   const { context } = tx;
   const seq = tx.header?.lastSeq ?? 0;
   if (marks === undefined || seq === tx.stored.header(context)?.lastSeq) return;
-  tx.add({ writes: markWrites(tx.rows, { context, seq }, marks) });
+  tx.write(markWrites(tx.rows, { context, seq }, marks));
 }
 
 /**
@@ -347,13 +324,13 @@ function takeBackQuestion(
 ): Refusal | null {
   const { context, header, config } = tx.target();
   if (header.lastSeq === toSeq) {
-    const reply = tx.run({ type: 'append', context, ...rewindOf(fromSeq - 1, config.model) });
+    const reply = tx.step({ type: 'append', context, ...rewindOf(fromSeq - 1, config.model) });
     if (!reply.ok) return reply;
     keepReturned(tx, fromSeq);
     return null;
   }
   for (let seq = toSeq; seq >= fromSeq && seq > toSeq - MESSAGES_MAX; seq--) {
-    const reply = tx.run({ type: 'edit', context, ...removalOf(seq) });
+    const reply = tx.step({ type: 'edit', context, ...removalOf(seq) });
     if (!reply.ok && reply.code !== 'message_not_found') return reply;
   }
   return null;
@@ -364,19 +341,19 @@ function takeBackQuestion(
  * chunks), all of it is refused: after an erasure, the leader keeps refused commands out of the
  * Raft log (src/replication/keep-out-of-log.ts). The node then resends it with only the report.
  */
-function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
+function endLate(tx: Transaction, command: End, draft: Draft | null): Reply {
   const { context } = tx;
   const { call, report } = command;
   const recorded = new CostRows(tx.rows, context).find(call);
   const first = recorded && resultOf(recorded.usage);
   // Only `call_end` records these two statuses, so this command is a duplicate.
-  if (first?.status === 'completed' || first?.status === 'failed') return answer(ENDED);
+  if (first?.status === 'completed' || first?.status === 'failed') return ENDED;
   if (command.answer !== null || command.chunks.length > 0) return refuseEnded(draft);
   const measured = report && resultOf(report);
-  if (first === undefined || report === null || !measured) return answer(ENDED);
+  if (first === undefined || report === null || !measured) return ENDED;
   const corrected = withResult(report, { ...measured, status: first.status });
-  tx.run({ type: 'model_call', context, ...corrected, ...callerOf(recorded?.usage) });
-  return tx.outcome({ ok: true, type: 'call_end', wasLost: first.status === 'lost' });
+  tx.step({ type: 'model_call', context, ...corrected, ...callerOf(recorded?.usage) });
+  return { ok: true, type: 'call_end', wasLost: first.status === 'lost' };
 }
 
 /**
@@ -386,19 +363,17 @@ function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
 export function discardCall(tx: Transaction, call: string): void {
   const { context, rows } = tx;
   const { open, ended } = listDrafts(rows, context);
-  tx.add({ writes: draftDeletions(tx, call) });
+  tx.write(draftDeletions(tx, call));
   if (!open.includes(call)) return unlistCallAside(tx, call);
   const others = open.filter((id) => id !== call);
-  tx.add({
-    writes: [draftsWrite(tx, { open: others, ended })],
-    events: [{ type: 'draft', context, draft: call }],
-  });
+  tx.write([draftsWrite(tx, { open: others, ended })]);
+  tx.emit({ type: 'draft', context, draft: call });
 }
 
 export function unlistCallAside(tx: Transaction, call: string): void {
   const listed = listAside(tx.rows, tx.context);
   const others = listed.filter((id) => id !== call);
-  if (others.length < listed.length) tx.add({ writes: [asideWrite(tx.context, others)] });
+  if (others.length < listed.length) tx.write([asideWrite(tx.context, others)]);
 }
 
 interface ForcedEnd {
@@ -425,8 +400,8 @@ export function recordUnfinished(
     durationMs: -1,
   });
   const model = report.details?.model ?? '';
-  if (status === 'lost') tx.add({ events: [{ type: 'call_lost', context, model }] });
+  if (status === 'lost') tx.emit({ type: 'call_lost', context, model });
   const hasCosts = isVisible(header) && usage.version >= header.clearedVersion;
-  if (hasCosts) tx.run({ type: 'model_call', context, ...usage });
-  else tx.add({ writes: ledgerWrites(tx.rows, { context, appLedger }, [{ usage, stampMs }]) });
+  if (hasCosts) tx.step({ type: 'model_call', context, ...usage });
+  else tx.write(ledgerWrites(tx.rows, { context, appLedger }, [{ usage, stampMs }]));
 }

@@ -2,39 +2,55 @@
  * `compact`: replaces the window by messages of the client, and keeps the live messages from keepFromSeq on. The log is
  * untouched and earlier replacements stay stored, for the window's history.
  */
-import { heldByOther, isLost } from '../records/claims.ts';
+import { heldByOther, isLost, newClaim } from '../records/claims.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { cutWindow, needsTexts } from '../window/cut-window.ts';
 import type { CutWindow } from '../window/cut-window.ts';
 import { encodeMessageRow, replacementKey, rowLinks, validMessages } from '../records/message.ts';
 import type { NewMessage } from '../records/message.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import { refuse, windowEvent } from '../records/outcome.ts';
+import type { Reply, Target } from '../records/outcome.ts';
 import { forEachSeq, gaps, lastOf, within } from '../../base/seq-ranges.ts';
 import type { Write } from '../records/tables.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
-import { RowSource, withWrites } from '../window/window-items.ts';
+import { RowSource } from '../window/window-items.ts';
 import { inWindow, liveRanges, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Most log messages that can stay behind a replacement: apply reads each of them. */
 export const KEPT_MAX = 4096;
 
-export function compact(target: Target, command: CommandOf<'compact'>): Outcome {
-  const { header, stampMs } = target;
+export function compact(tx: Transaction, command: CommandOf<'compact'>): Reply {
+  const { context, header, config, stampMs } = tx.target();
   const { keepFromSeq, ifVersion, replacement, claim } = command;
   const { version, lastSeq } = header;
-  if (ifVersion >= 0 && ifVersion !== version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: version });
+  if (ifVersion >= 0 && ifVersion !== version) return { ok: false, code: 'conflict', expected: ifVersion, found: version };
   // 0 and lastSeq + 1 both keep nothing.
   const firstSeq = Math.max(1, lastOf(liveRanges(header.window, lastSeq), KEPT_MAX));
-  if (keepFromSeq > lastSeq + 1 || (keepFromSeq !== 0 && keepFromSeq < firstSeq)) return answer({ ok: false, code: 'invalid_keep_from_seq', firstSeq, lastSeq });
+  if (keepFromSeq > lastSeq + 1 || (keepFromSeq !== 0 && keepFromSeq < firstSeq)) return { ok: false, code: 'invalid_keep_from_seq', firstSeq, lastSeq };
   if (!validMessages(replacement, 0)) return refuse('invalid_command');
   const held = heldByOther(header.claim, stampMs, claim);
-  if (held !== null) return answer({ ok: false, code: 'claim_held', expiresAt: held.expiresAt });
-  if (isLost(header.claim, claim)) return answer({ ok: false, code: 'claim_lost', version });
-  return replaceWindow(target, replacement, keepFromSeq === 0 ? lastSeq + 1 : keepFromSeq);
+  if (held !== null) return { ok: false, code: 'claim_held', expiresAt: held.expiresAt };
+  if (isLost(header.claim, claim)) return { ok: false, code: 'claim_lost', version };
+  const next = replaceWindow(tx, replacement, keepFromSeq === 0 ? lastSeq + 1 : keepFromSeq);
+  // A compaction that leaves too much triggers no other one.
+  tx.emit(windowEvent(context, next, config, true));
+  return { ok: true, type: 'compact', version: next.version };
+}
+
+/** Takes, renews or returns the right to compact (records/claims.ts). */
+export function claim(tx: Transaction, command: CommandOf<'claim'>): Reply {
+  const { header, stampMs } = tx.target();
+  const next = newClaim(command, stampMs);
+  if (next === undefined) return refuse('invalid_command');
+  const held = heldByOther(header.claim, stampMs, command.token);
+  if (held !== null) return { ok: false, code: 'claim_held', expiresAt: held.expiresAt };
+  if (next !== null || header.claim !== null) tx.setHeader({ ...header, updatedAt: stampMs, claim: next });
+  return { ok: true, type: 'claim', expiresAt: next?.expiresAt ?? 0 };
 }
 
 interface Withdrawal {
@@ -45,37 +61,33 @@ interface Withdrawal {
 }
 
 /** A compaction that takes the replacement and the summary out of the window, and keeps all messages of the log. */
-export function withdrawReplacement(target: Target, withdrawal: Withdrawal): Outcome {
-  return replaceWindow(target, [], 1, withdrawal);
+export function withdrawReplacement(tx: Transaction, withdrawal: Withdrawal): void {
+  replaceWindow(tx, [], 1, withdrawal);
 }
 
-function replaceWindow(target: Target, replacement: readonly NewMessage[], keepFrom: number, withdrawal?: Withdrawal): Outcome {
+/** Returns the new header. The caller announces the window. */
+function replaceWindow(tx: Transaction, replacement: readonly NewMessage[], keepFrom: number, withdrawal?: Withdrawal): ContextHeader {
+  const target = tx.target();
   const { rows, context, header, config, stampMs } = target;
   const { window: before, configRevision, lastSeq } = header;
   const version = header.version + 1;
-  const writes = replacementWrites(target, replacement);
-  const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, before) ? undefined : rows.heads?.(context) });
+  tx.write(replacementWrites(target, replacement));
+  const source = new RowSource(tx.rows, context, { heads: needsTexts(config, before) ? undefined : rows.heads?.(context) });
   const pinned = [...new Set([...(withdrawal?.opening ?? []), ...before.pinned])].sort((a, b) => a - b);
   const { window, late } = replacedWindow({ ...target, header: { ...header, window: { ...before, pinned } } }, source, keepFrom, replacement.length);
 
   const toSeq = withdrawal?.toSeq ?? Math.min(window.firstSeq, window.pinned[0] ?? window.firstSeq) - 1;
   const cut = { version, stampMs, fromSeq: Math.min(1, toSeq), toSeq, replacementCount: replacement.length, countAfter: window.count, tokensAfter: window.tokens };
   const cutCount = header.cutCount + 1;
-  writes.push({ table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) });
-  writes.push({ table: 'cut', context, key: cutCount, value: encodeCut({ ...cut, kind: 'compact', configRevision, lastSeq, leadingSeq: header.leadingSeq, late, before }) });
-  if (header.summary?.next) writes.push(nextWrite(context, null));
+  tx.write([
+    { table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) },
+    { table: 'cut', context, key: cutCount, value: encodeCut({ ...cut, kind: 'compact', configRevision, lastSeq, leadingSeq: header.leadingSeq, late, before }) },
+  ]);
+  if (header.summary?.next) tx.write([nextWrite(context, null)]);
   const next = { ...withoutNext(header), version, updatedAt: stampMs, window, cutCount, claim: null };
-  return {
-    reply: { ok: true, type: 'compact', version },
-    events: [
-      { type: 'compaction', context, version, fromSeq: cut.fromSeq, toSeq },
-      // A compaction that leaves too much triggers no other one.
-      windowEvent(context, next, config, true),
-    ],
-    writes,
-    header: next,
-    config: null,
-  };
+  tx.setHeader(next);
+  tx.emit({ type: 'compaction', context, version, fromSeq: cut.fromSeq, toSeq });
+  return next;
 }
 
 /** Rows of the replacement. Its calls and results pair among themselves; later messages may answer a call it leaves open. */

@@ -8,12 +8,13 @@ import { withAskersOfDraft } from './people/unfinished-answers.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { hasRule } from '../records/format-rules.ts';
-import { draftDueAt, draftsWrite, draftWrite, encodeChunks, findDraftRow, isDraftId, listDrafts, readDraft, readDraftChunks } from '../records/draft-rows.ts';
+import { draftDueAt, draftsWrite, draftWrite, encodeChunks, findDraftRow, isDraftId, listAside, listDrafts, readDraft, readDraftChunks } from '../records/draft-rows.ts';
 import type { Draft } from '../records/draft-rows.ts';
 import { findAnswer } from '../records/idempotency.ts';
-import { answer, refuse } from '../records/outcome.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import { refuse } from '../records/outcome.ts';
+import type { Refusal, Reply, Target } from '../records/outcome.ts';
 import type { Rows, Write } from '../records/tables.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Ended drafts that a context keeps; a new draft takes the place of the oldest. */
 const ENDED_MAX = 256;
@@ -26,7 +27,8 @@ export const DRAFT_TTL_SECONDS_DEFAULT = 60;
 export const DRAFT_TTL_SECONDS_MAX = 86_400;
 const LF = 0x0a;
 
-export function openDraft(target: Target, command: CommandOf<'draft_open'>): Outcome {
+export function openDraft(tx: Transaction, command: CommandOf<'draft_open'>): Reply {
+  const target = tx.target();
   const { rows, context, format } = target;
   const { draft: id, ttlSeconds, metadataText, openMax } = command;
   if (!isDraftId(id) || metadataText.length > DRAFT_METADATA_BYTES_MAX || ttlSeconds < 1 || ttlSeconds > DRAFT_TTL_SECONDS_MAX) return refuse('invalid_command');
@@ -35,16 +37,16 @@ export function openDraft(target: Target, command: CommandOf<'draft_open'>): Out
   if (existing !== null) {
     if (existing.state !== 'open') return refuseEnded(existing);
     const isRepeated = existing.ttlSeconds === ttlSeconds && equalBytes(existing.metadataText, metadataText);
-    return answer(isRepeated ? accepted(existing, existing.offset) : { ok: false, code: 'draft_conflict', offset: existing.offset });
+    return isRepeated ? accepted(existing, existing.offset) : { ok: false, code: 'draft_conflict', offset: existing.offset };
   }
-  if (drafts.open.length >= openMax) return answer({ ok: false, code: 'too_many_drafts', open: drafts.open.length });
+  if (drafts.open.length >= openMax) return { ok: false, code: 'too_many_drafts', open: drafts.open.length };
   const [oldestId = '', ...newer] = drafts.ended;
   const oldest = drafts.ended.length < ENDED_MAX ? null : readDraft(rows, context, oldestId);
-  if (oldest !== null && (!hasRule(format, 'draftEviction') || oldest.rowCount > DRAFT_STEP_ROWS_MAX)) return answer({ ok: false, code: 'too_many_drafts', open: 0 });
-  const evicted = oldest === null ? [] : deleteRows(target, oldestId, oldest).writes.slice(0, -1);
+  if (oldest !== null && (!hasRule(format, 'draftEviction') || oldest.rowCount > DRAFT_STEP_ROWS_MAX)) return { ok: false, code: 'too_many_drafts', open: 0 };
+  const evicted = oldest === null ? [] : deletions(target, oldestId, oldest).slice(0, -1);
   const draft = newDraft(command, target);
-  const writes = [...evicted, draftWrite({ rows, context }, id, draft), draftsWrite({ rows, context }, { open: [...drafts.open, id], ended: oldest === null ? drafts.ended : newer })];
-  return { ...answer(accepted(draft, 0)), writes };
+  tx.write([...evicted, draftWrite({ rows, context }, id, draft), draftsWrite({ rows, context }, { open: [...drafts.open, id], ended: oldest === null ? drafts.ended : newer })]);
+  return accepted(draft, 0);
 }
 
 export function newDraft({ bytesMax, ttlSeconds, metadataText, origin }: CommandOf<'draft_open' | 'call_begin'>, { header, stampMs, format }: Target): Draft {
@@ -53,86 +55,98 @@ export function newDraft({ bytesMax, ttlSeconds, metadataText, origin }: Command
   return { state: 'open', offset: 0, rowCount: 0, bytes: 0, bytesMax, ttlSeconds, metadataText, updatedAt: stampMs, isStopped: false, seq: 0, version: 0, ...question, ...author };
 }
 
-export function addToDraft({ rows, context, stampMs }: Target, { draft: id, offset, lines }: CommandOf<'draft_add'>): Outcome {
+export function addToDraft(tx: Transaction, { draft: id, offset, lines }: CommandOf<'draft_add'>): Reply {
+  const { rows, context, header, stampMs } = tx.target();
+  // A call aside (calls.ts) stores no message, so it may still renew its draft.
+  if (header.status !== 'active' && !listAside(rows, context).includes(id)) return refuse('context_tombstoned');
   const draft = readDraft(rows, context, id);
   if (draft?.state !== 'open') return refuseEnded(draft);
   if (lines.length === 0 && draft.call === undefined) return refuse('invalid_command');
-  if (lines.length === 0) return { ...answer(accepted(draft, draft.offset)), writes: [draftWrite({ rows, context }, id, { ...draft, updatedAt: Math.max(stampMs, draft.updatedAt) })] };
+  if (lines.length === 0) {
+    tx.write([draftWrite(tx, id, { ...draft, updatedAt: Math.max(stampMs, draft.updatedAt) })]);
+    return accepted(draft, draft.offset);
+  }
   const next = offset + countLines(lines);
   if (offset !== draft.offset) {
     const isRepeated = offset < draft.offset && isStored(rows, context, { id, draft, offset, lines });
-    return answer(isRepeated ? accepted(draft, next) : { ok: false, code: 'draft_conflict', offset: draft.offset });
+    return isRepeated ? accepted(draft, next) : { ok: false, code: 'draft_conflict', offset: draft.offset };
   }
   const bytes = draft.bytes + lines.length + DRAFT_ROW_BYTES;
-  if (bytes > draft.bytesMax) return answer({ ok: false, code: 'draft_full', bytesMax: draft.bytesMax });
+  if (bytes > draft.bytesMax) return { ok: false, code: 'draft_full', bytesMax: draft.bytesMax };
   const grown: Draft = { ...draft, offset: next, rowCount: draft.rowCount + 1, bytes, updatedAt: Math.max(stampMs, draft.updatedAt) };
   const chunks: Write = { table: 'draftChunk', context, key: `${id}/${draft.rowCount}`, value: encodeChunks({ offset, lines }) };
-  return { ...answer(accepted(grown, next)), events: [{ type: 'draft', context, draft: id }], writes: [draftWrite({ rows, context }, id, grown), chunks] };
+  tx.write([draftWrite(tx, id, grown), chunks]);
+  tx.emit({ type: 'draft', context, draft: id });
+  return accepted(grown, next);
 }
 
 /** Asks the writer to stop; the answer to its next chunks says so. */
-export function stopDraft({ rows, context }: Target, { draft: id }: CommandOf<'draft_stop'>): Outcome {
-  const draft = readDraft(rows, context, id);
+export function stopDraft(tx: Transaction, { draft: id }: CommandOf<'draft_stop'>): Reply {
+  const draft = readDraft(tx.rows, tx.context, id);
   if (draft?.state !== 'open') return refuseEnded(draft);
   const stopped = { ...draft, isStopped: true };
-  return { ...answer(accepted(stopped, draft.offset)), writes: draft.isStopped ? [] : [draftWrite({ rows, context }, id, stopped)] };
+  if (!draft.isStopped) tx.write([draftWrite(tx, id, stopped)]);
+  return accepted(stopped, draft.offset);
 }
 
 /** `deleted` ends an open draft now. `expired` does what is due: ends it, or deletes rows of one that ended. */
-export function endDraft(target: Target, { draft: id, reason }: CommandOf<'draft_end'>): Outcome {
+export function endDraft(tx: Transaction, { draft: id, reason }: CommandOf<'draft_end'>): Reply {
+  const target = tx.target();
   const draft = readDraft(target.rows, target.context, id);
-  const done = answer({ ok: true, type: 'draft_end', isLeft: false });
-  if (draft === null) return done;
-  if (reason === 'expired' && target.stampMs < draftDueAt(draft)) return done;
-  if (draft.state === 'open') return { ...done, ...close(target, id, draft, { state: draft.isStopped ? 'stopped' : reason }) };
-  return reason === 'expired' ? deleteRows(target, id, draft) : done;
+  const done = { ok: true, type: 'draft_end', isLeft: false } as const;
+  if (draft === null || (reason === 'expired' && target.stampMs < draftDueAt(draft))) return done;
+  if (draft.state === 'open') {
+    close(tx, target, id, { ...draft, state: draft.isStopped ? 'stopped' : reason });
+    return done;
+  }
+  if (reason !== 'expired') return done;
+  tx.write(deletions(target, id, draft));
+  return { ...done, isLeft: draft.rowCount > DRAFT_STEP_ROWS_MAX };
 }
 
 /** Appends the final messages and ends the draft, both or neither. */
-export function finishDraft(target: Target, { draft: id, append: fields }: CommandOf<'draft_finish'>): Outcome {
-  const { context, header, rows } = target;
+export function finishDraft(tx: Transaction, { draft: id, append: fields }: CommandOf<'draft_finish'>): Reply {
+  const target = tx.target();
+  const { context, rows } = target;
   const draft = readDraft(rows, context, id);
   const isRepeated = fields.idempotency !== null && findAnswer(target, fields.idempotency.key) !== null;
   // A repeated call gets its first answer.
   if (draft?.state !== 'open' && !isRepeated) return refuseEnded(draft);
-  const outcome = append(target, { type: 'append', context, ...(draft === null ? fields : withAskersOfDraft(target, draft, fields)) });
-  const { reply } = outcome;
-  if (draft?.state !== 'open' || !reply.ok || reply.type !== 'append') return outcome;
-  const { writes, events } = close(target, id, draft, { state: 'finished', seq: reply.seqs?.[0] ?? reply.firstSeq, version: outcome.header?.version ?? header.version });
-  return { ...outcome, writes: [...outcome.writes, ...writes], events: [...outcome.events, ...events] };
+  const reply = append(tx, { type: 'append', context, ...(draft === null ? fields : withAskersOfDraft(target, draft, fields)) });
+  if (draft?.state !== 'open' || !reply.ok || reply.type !== 'append') return reply;
+  close(tx, target, id, { ...draft, state: 'finished', seq: reply.seqs?.[0] ?? reply.firstSeq, version: tx.target().header.version });
+  return reply;
 }
 
-function close({ rows, context, stampMs }: Target, id: string, draft: Draft, end: Pick<Draft, 'state'> & Partial<Draft>): Pick<Outcome, 'writes' | 'events'> {
+/** Stores the draft's final state. `start`: the context before the command. */
+function close(tx: Transaction, start: Target, id: string, draft: Draft): void {
+  const { rows, context, stampMs } = start;
   const { open, ended } = listDrafts(rows, context);
-  return {
-    writes: [
-      draftWrite({ rows, context }, id, { ...draft, ...end, updatedAt: Math.max(stampMs, draft.updatedAt) }),
-      draftsWrite({ rows, context }, { open: open.filter((other) => other !== id), ended: [...ended, id] }),
-    ],
-    events: [{ type: 'draft', context, draft: id }],
-  };
+  tx.write([
+    draftWrite(start, id, { ...draft, updatedAt: Math.max(stampMs, draft.updatedAt) }),
+    draftsWrite(start, { open: open.filter((other) => other !== id), ended: [...ended, id] }),
+  ]);
+  tx.emit({ type: 'draft', context, draft: id });
+  tx.emit({ type: 'draft_closed', id, draft });
 }
 
-function deleteRows({ rows, context }: Target, id: string, draft: Draft): Outcome {
+/** Deletes an ended draft's last chunks, and with its first ones the draft itself. */
+function deletions({ rows, context }: Target, id: string, draft: Draft): Write[] {
   const rowCount = Math.max(0, draft.rowCount - DRAFT_STEP_ROWS_MAX);
   const writes: Write[] = [];
   for (let number = rowCount; number < draft.rowCount; number++) writes.push({ table: 'draftChunk', context, key: `${id}/${number}`, value: null });
-  if (rowCount > 0) {
-    writes.push(draftWrite({ rows, context }, id, { ...draft, rowCount }));
-  } else {
-    const { open, ended } = listDrafts(rows, context);
-    writes.push({ table: 'draft', context, key: id, value: null }, draftsWrite({ rows, context }, { open, ended: ended.filter((other) => other !== id) }));
-  }
-  return { ...answer({ ok: true, type: 'draft_end', isLeft: rowCount > 0 }), writes };
+  if (rowCount > 0) return [...writes, draftWrite({ rows, context }, id, { ...draft, rowCount })];
+  const { open, ended } = listDrafts(rows, context);
+  return [...writes, { table: 'draft', context, key: id, value: null }, draftsWrite({ rows, context }, { open, ended: ended.filter((other) => other !== id) })];
 }
 
-function accepted({ isStopped }: Draft, offset: number): Outcome['reply'] {
+function accepted({ isStopped }: Draft, offset: number): Reply {
   return { ok: true, type: 'draft', offset, isStopped };
 }
 
-export function refuseEnded(draft: Draft | null): Outcome {
+export function refuseEnded(draft: Draft | null): Refusal {
   if (draft === null || draft.state === 'open') return refuse('draft_not_found');
-  return answer({ ok: false, code: 'draft_ended', reason: draft.state, seq: draft.seq });
+  return { ok: false, code: 'draft_ended', reason: draft.state, seq: draft.seq };
 }
 
 /** Whether the row that begins at `offset` has these lines. */

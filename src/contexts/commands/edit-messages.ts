@@ -26,31 +26,19 @@ import type { Rows, Write } from '../records/tables.ts';
 import { callsIn, CallTracker, isOrphan } from '../records/tool-calls.ts';
 import { Cuts, encodeCut, versionOfSeq, windowAt } from '../records/window-history.ts';
 import type { EditKind } from '../records/window-history.ts';
-import { readWindow, RowSource, withWrites } from '../window/window-items.ts';
+import { readWindow, RowSource } from '../window/window-items.ts';
 import type { WindowItem } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withReduced, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 import { statusCut } from './tombstone.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
 const REOPENED_MAX = 256;
 const NO_REPLACEMENT = { replacementVersion: 0, replacementCount: 0, replacementFirst: 0, replacementExcluded: [] };
 
-/** One step of a command: the context after it. */
-export interface Step {
-  readonly header: ContextHeader;
-  readonly writes: readonly Write[];
-  readonly events: readonly ContextEvent[];
-  /** It changed nothing that a model reads. */
-  readonly isMetadata?: true;
-}
-
-/** The context as the next step of the same command finds it. */
-export function afterStep(target: Target, { header, writes }: Step): Target {
-  const { rows, context } = target;
-  const { get } = withWrites(rows, writes);
-  return { ...target, header, rows: { get, header: () => header, config: () => rows.config(context), ids: (id) => rows.ids?.(id) } };
-}
+/** What an edit has changed. `metadata`: nothing that a model reads. Null: there is no such message. */
+export type Changed = 'content' | 'metadata' | null;
 
 /** The version that gave a current message this content; 0 if it has another one. */
 export function versionWith({ rows, context }: Target, seq: number, message: NewMessage): number {
@@ -69,7 +57,8 @@ function hasSameContent(before: NewMessage, message: NewMessage): boolean {
 }
 
 /** Replaces the content of a current message at its place. Without a new id it keeps its own. */
-export function replaceMessage(target: Target, seq: number, given: NewMessage): Step | null {
+export function replaceMessage(tx: Transaction, seq: number, given: NewMessage): Changed {
+  const target = tx.target();
   const { rows, context, header, stampMs } = target;
   const found = currentMessage(rows, context, seq);
   const count = (found?.row.edit?.count ?? 0) + 1;
@@ -78,7 +67,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const before = messageOf(row);
   const isMetadata = hasRule(target.format, 'metadataEdits') && hasSameContent(before, given);
   const idText = given.idText.length === 0 ? before.idText : given.idText;
-  const editor = hasRule(target.commandFormat ?? 0, 'editsKeepAuthors') ? undefined : given.author;
+  const editor = hasRule(target.format, 'editsKeepAuthors') ? undefined : given.author;
   const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText, carried: row.carried };
   const version = header.version + 1;
   const calls = new CallTracker(rows, target, new Removals(rows, context));
@@ -102,10 +91,13 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
     const cut = { ...statusCut(header, version, stampMs), kind: 'replaced', fromSeq: seq, toSeq: seq, sameParts: -1, isMetadata } as const;
     writes.push({ table: 'cut', context, key: cutCount, value: encodeCut(cut) });
     const hasIds = header.hasIds || hasNewId;
-    return { header: { ...header, version, editedVersion: version, updatedAt: stampMs, cutCount, hasIds }, writes, events: [event], isMetadata };
+    tx.write(writes);
+    tx.setHeader({ ...header, version, editedVersion: version, updatedAt: stampMs, cutCount, hasIds });
+    tx.emit(event);
+    return 'metadata';
   }
   const endsOpening = seq <= header.leadingSeq && message.roleKind !== RoleKind.system;
-  return changed(target, {
+  change(tx, target, {
     kind: 'replaced',
     was: row,
     sameParts: endsOpening ? 0 : sameParts(before, message),
@@ -115,6 +107,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
     leadingSeq: endsOpening ? seq - 1 : header.leadingSeq,
     event,
   });
+  return 'content';
 }
 
 /** CutRecord.sameParts. */
@@ -126,7 +119,8 @@ function sameParts(before: NewMessage, after: NewMessage): number {
 }
 
 /** Removes one current message. */
-export function removeMessage(target: Target, seq: number): Step | null {
+export function removeMessage(tx: Transaction, seq: number): Changed {
+  const target = tx.target();
   const { rows, context, header } = target;
   const found = currentMessage(rows, context, seq);
   const removals = new Removals(rows, context);
@@ -137,11 +131,13 @@ export function removeMessage(target: Target, seq: number): Step | null {
   const calls = new CallTracker(rows, target, removals);
   if (found !== null) calls.remove(found.row);
   calls.flush(writes);
-  return changed(target, { kind: 'removed', was: found?.row, range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
+  change(tx, target, { kind: 'removed', was: found?.row, range: [seq, seq], writes, removed: 1, removals, event: { type: 'message_removed', context, seq, version } });
+  return 'content';
 }
 
 /** Takes back every message after `toSeq`: the window is again as it was before the first of them came. */
-export function rewind(target: Target, toSeq: number): Step {
+export function rewind(tx: Transaction, toSeq: number): void {
+  const target = tx.target();
   const { rows, context, header } = target;
   const version = header.version + 1;
   const end = header.lastSeq + 1;
@@ -157,7 +153,7 @@ export function rewind(target: Target, toSeq: number): Step {
   });
   calls.flush(writes);
   const kept = withoutBranches(header, [isCleared ? 1 : (taken[0] ?? end), end]);
-  return changed({ ...target, header: kept }, { kind: 'rewound', range: [toSeq + 1, header.lastSeq], writes, removed: count, removals, since, event: { type: 'rewound', context, version, toSeq } });
+  change(tx, { ...target, header: kept }, { kind: 'rewound', range: [toSeq + 1, header.lastSeq], writes, removed: count, removals, since, event: { type: 'rewound', context, version, toSeq } });
 }
 
 /** The window that a rewind to `toSeq` would leave. */
@@ -186,18 +182,23 @@ interface EditInput {
   readonly since?: number;
 }
 
-function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, was, sameParts: same = 0 }: EditInput): Step {
-  const { rows, context, header, stampMs } = target;
+/** Writes an edit, and records it in the window and its history. `target`: the context before the edit. */
+function change(tx: Transaction, target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, was, sameParts: same = 0 }: EditInput): void {
+  const { context, header, stampMs } = target;
   const { version, lastSeq, window: before } = { ...header, version: header.version + 1 };
-  const after = withWrites(rows, writes);
+  const removedCount = header.removedCount + removed;
+  tx.write(writes);
+  // Readers skip the table of removals while the header counts none.
+  tx.setHeader({ ...header, removedCount });
+  const after = tx.rows;
   const opening = leadingSeq ?? header.leadingSeq;
   const { window: edited, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening, same });
   const cutCount = header.cutCount + 1;
   const marks = header.summary === undefined ? {} : { sameParts: kind !== 'rewound' && fromSeq <= opening ? -1 : same };
-  const change = changeOf({ kind, fromSeq, ...marks });
-  const window = withValidSummary(target, edited, change);
+  const point = changeOf({ kind, fromSeq, ...marks });
+  const window = withValidSummary(target, edited, point);
   const next = header.summary?.next;
-  const losesNext = next != null && change !== null && isBefore(change, next.end);
+  const losesNext = next != null && point !== null && isBefore(point, next.end);
   const kept = losesNext ? withoutNext(header) : header;
   const record = {
     ...marks,
@@ -210,23 +211,21 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   // A rewind may take back a refill, or return to a window without a floor.
   const isTakenBack = since > 0 && since <= Math.max(refilledVersion, rulesSince);
   const needsRefill = cutTokens > 0 && (isTakenBack || (was !== undefined && leavesFloorCut(target, after, { seq: fromSeq, was, isRemoved: kind === 'removed', window })));
-  return {
-    header: {
-      ...(needsRefill ? withRules(kept, REFILL_DUE) : kept),
-      version,
-      leadingSeq: isOpen ? lastSeq : opening,
-      removedCount: header.removedCount + removed,
-      hasIds: header.hasIds || hasIds,
-      editedVersion: version,
-      updatedAt: stampMs,
-      window,
-      cutCount,
-      // Its holder may be summarising the old content.
-      claim: null,
-    },
-    writes: [...writes, { table: 'cut', context, key: cutCount, value: encodeCut(record) }, ...(losesNext ? [nextWrite(context, null)] : [])],
-    events: [event],
-  };
+  tx.write([{ table: 'cut', context, key: cutCount, value: encodeCut(record) }, ...(losesNext ? [nextWrite(context, null)] : [])]);
+  tx.setHeader({
+    ...(needsRefill ? withRules(kept, REFILL_DUE) : kept),
+    version,
+    leadingSeq: isOpen ? lastSeq : opening,
+    removedCount,
+    hasIds: header.hasIds || hasIds,
+    editedVersion: version,
+    updatedAt: stampMs,
+    window,
+    cutCount,
+    // Its holder may be summarising the old content.
+    claim: null,
+  });
+  tx.emit(event);
 }
 
 /** Withdraws a summary that covers the change. An earlier one that does not takes its place. */

@@ -10,23 +10,24 @@ import { needsCompaction } from '../records/budget.ts';
 import { decodeErasures, encodeErasures, erasedSeqs, erasedWrite, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
-import { hasRule } from '../records/format-rules.ts';
 import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
-import { afterStep, rewind } from './edit-messages.ts';
-import type { Step } from './edit-messages.ts';
+import { rewind } from './edit-messages.ts';
+import { eraseReplacements } from './erase-replacements.ts';
+import { skeletonsOf } from './people/skeletons.ts';
 import { decodeKeyed } from '../records/idempotency.ts';
 import { EDITS_MAX, REPLACEMENT_SPAN, rowParts } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import { CostRows } from '../records/calls/model-calls.ts';
 import { summaryPlace } from '../records/window-state.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import { refuse, windowEvent } from '../records/outcome.ts';
+import type { Reply, Target } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
-import { PURGE_STEP_ROWS_MAX } from './purge.ts';
+import { deleteListed, dropCosts, PURGE_STEP_ROWS_MAX } from './purge.ts';
 import { listing } from '../records/tables.ts';
 import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
 import { withoutCalls } from '../records/tool-calls.ts';
 import { editAt, versionOfSeq } from '../records/window-history.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Whether another erasure can be listed. */
 export function canErase({ rows, context, header }: Target): boolean {
@@ -34,68 +35,77 @@ export function canErase({ rows, context, header }: Target): boolean {
 }
 
 /** Lists removed messages to be erased, and discards ended drafts and the key of checksums, which may tell their text. */
-export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq }: Pick<ErasedRange, 'fromSeq' | 'endSeq'>, rest: Partial<Pick<ErasedRange, 'sinceVersion' | 'person'>> = {}): Step {
+export function eraseRange(tx: Transaction, { fromSeq, endSeq }: Pick<ErasedRange, 'fromSeq' | 'endSeq'>, rest: Partial<Pick<ErasedRange, 'sinceVersion' | 'person'>> = {}): void {
+  const { rows, context, header } = tx.target();
   const { version } = header;
   // Every past summary since the first message may hold its text.
   const sinceVersion = header.summary === undefined ? version : Math.max(1, versionOfSeq(rows, context, fromSeq));
-  const erasure = { version, fromSeq, endSeq, sinceVersion, ...rest };
+  const erasure = { version, fromSeq, endSeq, sinceVersion, ...rest, ...skeletonsOf(tx) };
   const drafts = discardDrafts(rows, context, { withOpen: erasure.sinceVersion === 0 });
   const { checksumKey: _deleted, ...kept } = withoutBranches(header, [fromSeq, endSeq]);
-  return {
-    header: { ...kept, erasing: true, erasedVersion: version },
-    writes: [{ table: 'purging', context, key: '', value: encodeErasures([...erasuresOf(rows, context), erasure]) }, ...drafts.writes],
-    events: [...drafts.events, { type: 'erasing', context, version }],
-  };
+  tx.write([{ table: 'purging', context, key: '', value: encodeErasures([...erasuresOf(rows, context), erasure]) }, ...drafts.writes]);
+  tx.setHeader({ ...kept, erasing: true, erasedVersion: version });
+  for (const event of drafts.events) tx.emit(event);
+  tx.emit({ type: 'erasing', context, version });
+}
+
+/** Erases a removed message, and the compactions that may quote it. */
+export function eraseMessage(tx: Transaction, seq: number): void {
+  eraseRange(tx, { fromSeq: seq, endSeq: seq + 1 });
+  if (tx.has('erasedCompactions')) eraseReplacements(tx);
 }
 
 /** Adds further removed messages to the erasure that the same command has listed. `withSummaries`: as `eraseAfter`. */
-export function eraseFurther({ rows, context, header }: Target, ranges: readonly Pick<ErasedRange, 'fromSeq' | 'endSeq'>[], withSummaries: boolean): Step {
+export function eraseFurther(tx: Transaction, ranges: readonly Pick<ErasedRange, 'fromSeq' | 'endSeq'>[], withSummaries: boolean): void {
+  const { rows, context, header } = tx.target();
   const { version } = header;
   const sinceVersionOf = (seq: number): number => (withSummaries || header.summary !== undefined ? Math.max(1, versionOfSeq(rows, context, seq)) : version);
-  const erasures = ranges.map((range) => ({ version, ...range, sinceVersion: sinceVersionOf(range.fromSeq) }));
+  const erasures = ranges.map((range) => ({ version, ...range, sinceVersion: sinceVersionOf(range.fromSeq), ...skeletonsOf(tx) }));
   const value = encodeErasures([...erasuresOf(rows, context), ...erasures]);
   const kept = withoutBranches(header, ranges.flatMap(({ fromSeq, endSeq }) => [fromSeq, endSeq]));
-  return { header: { ...kept, erasedVersion: version }, writes: [{ table: 'purging', context, key: '', value }], events: [] };
+  tx.write([{ table: 'purging', context, key: '', value }]);
+  tx.storeHeader({ ...kept, erasedVersion: version });
 }
 
 /** Erases the messages after `toSeq`, which a rewind has taken back, and the summaries made since. */
-export function eraseAfter(target: Target, toSeq: number): Step {
-  const { rows, context, header } = target;
-  if (toSeq >= header.lastSeq) return { header, writes: [], events: [] };
-  return eraseRange(target, { fromSeq: toSeq + 1, endSeq: header.lastSeq + 1 }, { sinceVersion: versionOfSeq(rows, context, toSeq + 1) });
+export function eraseAfter(tx: Transaction, toSeq: number): void {
+  const { rows, context, header } = tx.target();
+  eraseRange(tx, { fromSeq: toSeq + 1, endSeq: header.lastSeq + 1 }, { sinceVersion: versionOfSeq(rows, context, toSeq + 1) });
+  // Erased content must not be restored first.
+  if (tx.has('erasedCompactions')) tx.ignoringMisses(() => eraseReplacements(tx));
 }
 
 /** Takes back and erases all messages, and forgets all keys, drafts and costs. The context goes on with its settings. */
-export function clear(target: Target, { ifVersion = -1 }: CommandOf<'clear'>): Outcome {
+export function clear(tx: Transaction, { ifVersion = -1 }: CommandOf<'clear'>): Reply {
+  const target = tx.target();
   const { context, header: before, config } = target;
   if (ifVersion >= 0 && ifVersion !== before.version) return repeatClear(target, ifVersion);
   const { from = 0, end = 0 } = before.costKeys ?? {};
-  if (before.clearedVersion === before.version && from === end) return answer({ ok: true, type: 'purge', complete: !before.erasing });
+  if (before.clearedVersion === before.version && from === end) return { ok: true, type: 'purge', complete: !before.erasing };
   if (!canErase(target)) return refuse('erasures_pending');
-  const taken = rewind(target, 0);
-  const { header: after, writes, events } = eraseRange(afterStep(target, taken), { fromSeq: 1, endSeq: before.lastSeq + 1 }, { sinceVersion: 0 });
+  rewind(tx, 0);
+  eraseRange(tx, { fromSeq: 1, endSeq: before.lastSeq + 1 }, { sinceVersion: 0 });
+  const after = tx.target().header;
   const costs = from === end ? {} : { costKeys: { from: end, end } };
   const lost = before.lost && { lost: { ...before.lost, clearedSeq: before.lastSeq } };
   const header = { ...after, ...costs, ...lost, keyedOldest: before.keyedNewest + 1, clearedVersion: after.version, forkedFrom: null };
-  return {
-    reply: { ok: true, type: 'purge', complete: false },
-    events: [...taken.events, ...events, windowEvent(context, header, config, needsCompaction(config, before.window.tokens, before))],
-    writes: [...taken.writes, ...writes],
-    header,
-    config: null,
-  };
+  tx.setHeader(header);
+  tx.emit(windowEvent(context, header, config, needsCompaction(config, before.window.tokens, before)));
+  dropCosts(tx, before);
+  return { ok: true, type: 'purge', complete: false };
 }
 
 /** A repetition of the newest `clear` tells its progress, and spares later messages. Any other version is a conflict. */
-function repeatClear({ rows, context, header }: Target, ifVersion: number): Outcome {
+function repeatClear({ rows, context, header }: Target, ifVersion: number): Reply {
   const { clearedVersion, version } = header;
   const firstNew = editAt(rows, context, clearedVersion - 1)?.firstSkipped ?? clearedVersion;
-  if (ifVersion !== firstNew - 1) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: version });
-  return answer({ ok: true, type: 'purge', complete: erasuresOf(rows, context).every((erasure) => erasure.version > clearedVersion) });
+  if (ifVersion !== firstNew - 1) return { ok: false, code: 'conflict', expected: ifVersion, found: version };
+  return { ok: true, type: 'purge', complete: erasuresOf(rows, context).every((erasure) => erasure.version > clearedVersion) };
 }
 
 /** Applies one step of the leader. Rows that came to belong to current messages meanwhile stay. */
-export function eraseRows(rows: Rows, header: ContextHeader, { context, rows: given }: CommandOf<'erase_rows'>): Outcome {
+export function eraseRows(tx: Transaction, { rows: given }: CommandOf<'erase_rows'>): Reply {
+  const { rows, context, header } = tx.target();
   if (given.length > PURGE_STEP_ROWS_MAX) return refuse('invalid_command');
   const removals = new Removals(rows, context);
   const isRemoved = (seq: number): boolean => removals.versionOf(seq) > 0;
@@ -103,7 +113,9 @@ export function eraseRows(rows: Rows, header: ContextHeader, { context, rows: gi
     const next = typeof key === 'number' ? numberedRow(table, key, { header, value, isRemoved }) : namedRow(rows, { context, table, key, header, value, isRemoved });
     return next === undefined ? [] : [{ table, context, key, value: next }];
   });
-  return { ...answer({ ok: true, type: 'erase_rows' }), writes, header };
+  deleteListed(tx, writes);
+  tx.setHeader(header);
+  return { ok: true, type: 'erase_rows' };
 }
 
 interface RowInput {
@@ -162,11 +174,13 @@ function attachmentRow(row: Uint8Array, { header, value: erased, isRemoved }: Ro
 }
 
 /** No replica's files hold the content of the erasures up to `version`. */
-export function eraseDone(rows: Rows, header: ContextHeader, { context, version }: CommandOf<'erase_done'>, format: number): Outcome {
+export function eraseDone(tx: Transaction, { version }: CommandOf<'erase_done'>): Reply {
+  const { rows, context, header } = tx.target();
   const left = erasuresOf(rows, context).filter((erasure) => erasure.version > version);
   const write: Write = left.length === 0 ? listing('purging', context, false) : { table: 'purging', context, key: '', value: encodeErasures(left) };
-  const writes = hasRule(format, 'listedErasures') ? [write, erasedWrite(context, erasedSeqs(rows, context))] : [write];
-  return { ...answer({ ok: true, type: 'erase_done' }), writes, header: { ...header, erasing: left.length > 0 } };
+  tx.write(tx.has('listedErasures') ? [write, erasedWrite(context, erasedSeqs(rows, context))] : [write]);
+  tx.setHeader({ ...header, erasing: left.length > 0 });
+  return { ok: true, type: 'erase_done' };
 }
 
 /** Ids of a message's calls and results. */

@@ -4,10 +4,9 @@
  * replacement made after that message, and the summary, which may include a replacement's text.
  * Needs CALL_FORMAT.
  */
-import { hasRule } from '../records/format-rules.ts';
 import { copiesOf } from '../records/turns/copies.ts';
 import { RoleKind } from '../records/message.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import type { Target } from '../records/outcome.ts';
 import { encodeErasures, erasuresOf } from '../records/erasures.ts';
 import { Cuts, versionOfSeq } from '../records/window-history.ts';
 import { replacementPlaces } from '../records/window-state.ts';
@@ -18,7 +17,7 @@ import { lastCompaction } from '../window/refill.ts';
 import { takesSummaries } from '../window/summary-ranges.ts';
 import { RowSource } from '../window/window-items.ts';
 import { withdrawReplacement } from './compact.ts';
-import type { Step } from './edit-messages.ts';
+import type { Transaction } from './transaction.ts';
 
 /** How many cut records are searched for a compaction. At the limit, a compaction is assumed. */
 const CUTS_MAX = 2048;
@@ -26,32 +25,28 @@ const CUTS_MAX = 2048;
 /**
  * Widens the newest pending erasure to the replacements that may quote its messages.
  *
- * `target`: the context after the step that added that erasure. `from`: replacements from this
- * version on are erased; by default, from the version of the first erased message or its original.
+ * `from`: replacements from this version on are erased; by default, from the version of the first
+ * erased message or its original.
  */
-export function eraseReplacements(target: Target, from?: number): Step {
+export function eraseReplacements(tx: Transaction, from?: number): void {
+  const target = tx.target();
   const { rows, context, header } = target;
-  const unchanged = { header, writes: [], events: [] };
   const erasures = erasuresOf(rows, context);
   const erased = erasures.at(-1);
-  if (!hasRule(target.format, 'erasedCompactions') || erased === undefined) return unchanged;
+  if (erased === undefined) return;
   const [original = erased.fromSeq] = copiesOf(rows, context, [erased.fromSeq, erased.endSeq]);
   const since = from ?? firstVersionWith(target, Math.min(original, erased.fromSeq));
-  if (!hasReplacementSince(target, since)) return unchanged;
+  if (!hasReplacementSince(target, since)) return;
 
   const hasSummary = (header.window.summary ?? header.summary?.next) != null;
   const isShown = header.window.replacementVersion >= since || hasSummary;
-  const withdrawn = isShown ? withdraw(target) : unchanged;
-  const after = withdrawn.header ?? header;
+  if (isShown) withdraw(tx);
+  const after = tx.target().header;
   const { version } = after;
   const wider = { ...erased, version, sinceVersion: Math.min(since, erased.sinceVersion) };
   const value = encodeErasures([...erasures.slice(0, -1), wider]);
-  return {
-    header: { ...after, erasedVersion: version },
-    writes: [...withdrawn.writes, { table: 'purging', context, key: '', value }],
-    // Drop the window event: the calling command emits one when it has finished.
-    events: withdrawn.events.filter(({ type }) => type !== 'context'),
-  };
+  tx.write([{ table: 'purging', context, key: '', value }]);
+  tx.setHeader({ ...after, erasedVersion: version });
 }
 
 /** The first version whose compaction may have seen the message. */
@@ -77,14 +72,15 @@ function hasReplacementSince({ rows, context, header }: Target, version: number)
   return true;
 }
 
-function withdraw(target: Target): Outcome {
+function withdraw(tx: Transaction): void {
+  const target = tx.target();
   const { rows, context, header, config } = target;
   // Give the header a summary state, so that the messages which the withdrawn replacement covered
   // become due for a summary.
   const summary = header.summary ?? { isBehind: false, next: null };
-  const tracked = takesSummaries(config) ? { ...header, summary } : header;
+  if (takesSummaries(config)) tx.setHeader({ ...header, summary });
   const toSeq = lastCompaction(rows, context, header.lastSeq + 1).seq;
-  return withdrawReplacement({ ...target, header: tracked }, { opening: openingOf(target), toSeq });
+  withdrawReplacement(tx, { opening: openingOf(target), toSeq });
 }
 
 /**

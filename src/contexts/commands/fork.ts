@@ -11,31 +11,31 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { decodeMessageRow, encodeMessageRow, messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import { indexWrites } from '../records/metadata-index.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import { refuse, windowEvent } from '../records/outcome.ts';
+import type { Reply, Target } from '../records/outcome.ts';
 import { configWrites } from './put.ts';
 import { nextWrite, showNext, withoutNext } from './summarise.ts';
 import { countOf } from '../../base/seq-ranges.ts';
 import { sumsOf } from '../window/skip-parts.ts';
 import { listing } from '../records/tables.ts';
-import type { Rows, Write } from '../records/tables.ts';
+import type { Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
-import { readWindow, RowSource, withWrites } from '../window/window-items.ts';
+import { readWindow, RowSource } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Whether anything has left the window, so that the copy begins with a compaction. */
 export function isCompacted({ firstSeq, replacementVersion }: WindowState): boolean {
   return firstSeq > 1 || replacementVersion > 0;
 }
 
-/** Copies messages, or answers how far the copy is. `before`: the header of the fork. */
-export function copy(rows: Rows, { stampMs, format }: Pick<CopyTarget, 'stampMs' | 'format'>, command: CommandOf<'copy'>, before: ContextHeader | undefined): Outcome {
+/** Copies messages, or answers how far the copy is. */
+export function copy(tx: Transaction, command: CommandOf<'copy'>): Reply {
+  const { rows, header: before, writeMs: stampMs } = tx;
   const { context, plan, fromSeq, isLast } = command;
-  if (before?.status === 'purged') return refuse('context_purged');
-  if (before?.status === 'tombstoned') return refuse('context_tombstoned');
   if (before !== undefined && (before.forkedFrom === null || before.restoring !== undefined)) return refuse('context_exists');
   const header = before ?? (plan === null ? null : plannedHeader(plan, stampMs));
   // The unfinished fork has expired, and its next messages come too late.
@@ -43,22 +43,27 @@ export function copy(rows: Rows, { stampMs, format }: Pick<CopyTarget, 'stampMs'
   if (header.status !== 'copying' || fromSeq !== header.lastSeq + 1) return copied(header);
   const messages = command.rows.map(decodeMessageRow).filter((row) => row !== null);
   if (messages.length < command.rows.length || messages.length > MESSAGES_MAX) return refuse('invalid_command');
-  const writes = before === undefined && plan !== null ? planWrites({ context, format }, plan, header) : [];
-  if (writes === null) return refuse('invalid_command');
-  if (before === undefined && plan !== null) writes.push(...indexWrites(rows, context, null, plan.config));
-  const copying = new Copying(rows, { context, header, writes, stampMs, format });
+  if (before === undefined && plan !== null) {
+    const writes = planWrites(tx, plan, header);
+    if (writes === null) return refuse('invalid_command');
+    tx.write([...writes, ...indexWrites(rows, context, null, plan.config)]);
+  }
+  const copying = new Copying(tx, { rows, context, header, stampMs, format: tx.format });
   for (const message of messages) copying.add(message);
   const next = copying.done(isLast);
-  if (!isLast) return { ...copied(next), writes, header: next };
-  const config = decodeConfig(withWrites(rows, writes).get('config', context, ''));
+  tx.setHeader(next);
+  if (!isLast) return copied(next);
+  const config = decodeConfig(tx.rows.get('config', context, ''));
   if (config === null) return refuse('invalid_command');
-  if (config.ttlSeconds === 0) writes.push(listing('expiring', context, false));
+  tx.setConfig(config);
+  if (config.ttlSeconds === 0) tx.write([listing('expiring', context, false)]);
   // If the source needed compaction, so does the copy.
-  return { ...copied(next), writes, events: [windowEvent(context, next, config, false)], header: next, config };
+  tx.emit(windowEvent(context, next, config, false));
+  return copied(next);
 }
 
-function copied({ forkedFrom, lastSeq, status }: ContextHeader): Outcome {
-  return forkedFrom === null ? refuse('context_exists') : answer({ ok: true, type: 'copy', forkedFrom, lastSeq, complete: status !== 'copying' });
+function copied({ forkedFrom, lastSeq, status }: ContextHeader): Reply {
+  return forkedFrom === null ? refuse('context_exists') : { ok: true, type: 'copy', forkedFrom, lastSeq, complete: status !== 'copying' };
 }
 
 function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules, importedSeq, summary, copiedSeq }: ForkPlan, stampMs: number): ContextHeader {
@@ -83,29 +88,27 @@ function planWrites({ context, format }: Pick<CopyTarget, 'context' | 'format'>,
   return writes;
 }
 
-interface CopyTarget extends Omit<Target, 'rows' | 'config'> {
-  /** Gets the rows of the copy. */
-  readonly writes: Write[];
-}
+/** The fork before the command. */
+type CopyTarget = Omit<Target, 'config'>;
 
 /** A fork while one command adds messages. */
 class Copying {
-  readonly #rows: Rows;
+  readonly #tx: Transaction;
   readonly #target: CopyTarget;
   readonly #calls: CallTracker;
   #header: ContextHeader;
   readonly #idTexts: Uint8Array[] = [];
 
-  constructor(rows: Rows, target: CopyTarget) {
-    this.#rows = rows;
+  constructor(tx: Transaction, target: CopyTarget) {
+    this.#tx = tx;
     this.#target = target;
     this.#header = target.header;
-    this.#calls = new CallTracker(rows, target);
+    this.#calls = new CallTracker(target.rows, target);
   }
 
   add(row: MessageRow): void {
     if (this.#isCutDue) this.#compact();
-    const { context, writes } = this.#target;
+    const { context } = this.#target;
     const { window } = this.#header;
     const lastSeq = this.#header.lastSeq + 1;
     const version = this.#header.version + 1;
@@ -119,7 +122,7 @@ class Copying {
     const stored = { version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: tokens, windowCount: count };
     // The copy has no former contents: its edits count from 0.
     const edit = row.edit === undefined ? {} : { edit: { version, stampMs: row.edit.stampMs, count: 0 } };
-    writes.push({ table: 'message', context, key: lastSeq, value: encodeMessageRow(message, { ...stored, ...edit }) });
+    this.#tx.write([{ table: 'message', context, key: lastSeq, value: encodeMessageRow(message, { ...stored, ...edit }) }]);
     this.#idTexts.push(message.idText);
     this.#header = { ...this.#header, lastSeq, version, window: { ...window, tokens, count } };
   }
@@ -127,7 +130,9 @@ class Copying {
   /** The header after the command. */
   done(isLast: boolean): ContextHeader {
     if (isLast && this.#isCutDue) this.#compact();
-    this.#calls.flush(this.#target.writes);
+    const writes: Write[] = [];
+    this.#calls.flush(writes);
+    this.#tx.write(writes);
     this.#index();
     if (isLast) this.#strip();
     if (isLast && this.#header.summary?.next) this.#showSummary();
@@ -135,9 +140,9 @@ class Copying {
   }
 
   #index(): void {
-    const { context, writes, header } = this.#target;
+    const { rows, context, header } = this.#target;
     const hasIds = header.hasIds || this.#idTexts.some(({ length }) => length > 0);
-    if (hasIds) writes.push(...idsOf(this.#rows, context).added(this.#rows, context, this.#idTexts));
+    if (hasIds) this.#tx.write(idsOf(rows, context).added(rows, context, this.#idTexts));
     this.#header = { ...this.#header, hasIds };
   }
 
@@ -147,12 +152,12 @@ class Copying {
   }
 
   get #source(): RowSource {
-    return new RowSource(withWrites(this.#rows, this.#target.writes), this.#target.context);
+    return new RowSource(this.#tx.rows, this.#target.context);
   }
 
   /** Ends the part of the log that is not in the window. Later messages may answer calls of the replacement. */
   #compact(): void {
-    const { context, writes, stampMs } = this.#target;
+    const { context, stampMs } = this.#target;
     const { window, lastSeq } = this.#header;
     const version = this.#header.version + 1;
     const source = this.#source;
@@ -167,7 +172,7 @@ class Copying {
     const tokens = kept.reduce((sum, each) => sum + each, 0);
     const before = { ...EMPTY_WINDOW, tokens: window.tokens, count: window.count };
     const cut = { version, stampMs, fromSeq: Math.min(1, lastSeq), toSeq: lastSeq, replacementCount: window.replacementCount, countAfter: kept.length, tokensAfter: tokens };
-    writes.push({ table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) });
+    this.#tx.write([{ table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) }]);
     this.#header = { ...this.#header, version, window: { ...window, tokens, count: kept.length } };
     this.#addCut({ ...cut, kind: 'compact', before });
   }
@@ -189,7 +194,8 @@ class Copying {
   #showSummary(): void {
     const header = this.#header;
     const { window: before, version } = header;
-    const window = showNext({ ...this.#target, rows: this.#rows, header }, header, this.#target.writes);
+    this.#tx.setHeader(header);
+    const window = showNext(this.#tx, header);
     this.#header = { ...withoutNext(header), window };
     this.#addCut({ kind: 'recount', version, stampMs: this.#target.stampMs, fromSeq: 0, toSeq: 0, replacementCount: 0, countAfter: window.count, tokensAfter: window.tokens, before });
   }
@@ -198,7 +204,7 @@ class Copying {
     const { lastSeq, leadingSeq, configRevision } = this.#header;
     const cutCount = this.#header.cutCount + 1;
     const value = encodeCut({ ...cut, configRevision, lastSeq, leadingSeq: Math.min(leadingSeq, lastSeq), late: [] });
-    this.#target.writes.push({ table: 'cut', context: this.#target.context, key: cutCount, value });
+    this.#tx.write([{ table: 'cut', context: this.#target.context, key: cutCount, value }]);
     this.#header = { ...this.#header, cutCount };
   }
 }

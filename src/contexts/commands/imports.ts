@@ -4,16 +4,17 @@
  */
 import type { OriginalTimes } from '../records/commands.ts';
 import { lastMessageAt } from '../records/context-record.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import type { Target } from '../records/outcome.ts';
+import type { Transaction } from './transaction.ts';
 
 /**
  * Applies the original times. They may move the context's times back only if it had no messages
  * before, and are capped at the command's timestamp.
  */
-export function asImported(outcome: Outcome, target: Target, times: OriginalTimes): Outcome {
-  const { header: before, stampMs } = target;
-  const { header } = outcome;
-  if (header === null || header.lastSeq === before.lastSeq) return outcome;
+export function markImported(tx: Transaction, start: Target, times: OriginalTimes): void {
+  const { header: before, stampMs } = start;
+  const { header } = tx.target();
+  if (header.lastSeq === before.lastSeq) return;
   const given = Math.min(times.updatedAt || stampMs, stampMs);
   const dates =
     before.lastSeq === 0
@@ -21,5 +22,5 @@ export function asImported(outcome: Outcome, target: Target, times: OriginalTime
       : { updatedAt: Math.max(given, before.updatedAt) };
   const next = { ...header, ...dates, imported: { seq: header.lastSeq, stampMs } };
   if (next.lastMessageAt !== undefined) next.lastMessageAt = lastMessageAt(next);
-  return { ...outcome, header: next };
+  tx.setHeader(next);
 }

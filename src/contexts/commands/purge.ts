@@ -14,12 +14,13 @@ import { erasedWrite } from '../records/erasures.ts';
 import { appLedgerOf } from '../records/calls/ledger.ts';
 import { indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { authorRowRemoval } from '../records/people/authors.ts';
-import { answer, refuse } from '../records/outcome.ts';
-import type { Outcome, Reply, Target } from '../records/outcome.ts';
+import { refuse } from '../records/outcome.ts';
+import type { Reply } from '../records/outcome.ts';
 import { isIdleBefore, reservationWrite } from '../records/retention.ts';
 import { listing } from '../records/tables.ts';
-import type { Rows } from '../records/tables.ts';
+import type { Rows, Write } from '../records/tables.ts';
 import { hasten, unlist } from './retention.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Rows that one step deletes, so that no entry takes long to apply. */
 export const PURGE_STEP_ROWS_MAX = 1000;
@@ -29,34 +30,54 @@ export const ROOT_FIELD = 'root_context';
 /** No control characters, which mark tenants. Without the flag `u`, it counts as `apply` does. */
 const ROOT = /^[^\0-\x1f\x7f-\x9f]{1,256}$/;
 
-/** Stamp and format of a command. */
-export type Proposal = Pick<Target, 'stampMs' | 'format'>;
-
-export function purge(rows: Rows, context: string, header: ContextHeader, proposal: Proposal): Outcome {
-  if (header.status !== 'purged') return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
-  const hastened = hasten(rows, context);
-  const complete = hastened === null && rows.get('purging', context, '') === undefined;
-  return { ...answer({ ok: true, type: 'purge', complete, ...(header.root !== undefined && { root: header.root }) }), ...hastened };
+export function purge(tx: Transaction): Reply {
+  const { rows, context, header } = tx.existing();
+  if (header.status !== 'purged') erase(tx, 'purge');
+  const complete = header.status === 'purged' && !hasten(tx) && rows.get('purging', context, '') === undefined;
+  const { root } = tx.existing().header;
+  return { ok: true, type: 'purge', complete, ...(root !== undefined && { root }) };
 }
 
-export function purgeIdle(rows: Rows, { context, updatedBefore }: CommandOf<'purge_idle'>, header: ContextHeader, proposal: Proposal): Outcome {
+export function cancelCopy(tx: Transaction): Reply {
+  return tx.header?.status === 'copying' ? purge(tx) : { ok: true, type: 'purge', complete: true };
+}
+
+export function purgeIdle(tx: Transaction, { updatedBefore }: CommandOf<'purge_idle'>): Reply {
+  const { rows, context, header } = tx.existing();
   const purged = isIdleBefore(rows, context, { header, timeMs: updatedBefore });
-  const reply = { ok: true, type: 'expire', purged } as const;
-  return purged || header.status === 'purged' ? { ...purge(rows, context, header, proposal), reply } : answer(reply);
+  if (purged || header.status === 'purged') purge(tx);
+  return { ok: true, type: 'expire', purged };
 }
 
-/** For a purged context. */
-export function purgeStep(stored: Rows, { context, rows }: CommandOf<'purge_step'>): Outcome {
+export function purgeStep(tx: Transaction, { context, rows }: CommandOf<'purge_step'>): Reply {
   if (rows.length > PURGE_STEP_ROWS_MAX) return refuse('invalid_command');
-  return { ...answer({ ok: true, type: 'purge_step' }), writes: rows.flatMap(({ table, key }) => (table === 'author' ? authorRowRemoval(stored, context, key) : { table, context, key, value: null })) };
+  const before = tx.rows;
+  deleteListed(tx, rows.flatMap(({ table, key }) => (table === 'author' ? authorRowRemoval(before, context, key) : { table, context, key, value: null })));
+  return { ok: true, type: 'purge_step' };
 }
 
-/** For a purged context. An unfinished fork was never seen, so its id can be used again. */
-export function purgeDone(rows: Rows, context: string, { forkedFrom, hasOwnId }: ContextHeader, stampMs: number): Outcome {
-  const writes = [listing('purging', context, false), ...unlist(rows, 'uncleaned', context)];
-  if (forkedFrom !== null) writes.push({ table: 'header', context, key: '', value: null });
-  else if (hasOwnId === true) writes.push(reservationWrite(context, stampMs));
-  return { ...answer({ ok: true, type: 'purge_done' }), writes };
+/** Applies the writes of one step of a purge or an erasure, which may delete the rows of calls. */
+export function deleteListed(tx: Transaction, writes: readonly Write[]): void {
+  tx.write(writes);
+  tx.emit({ type: 'costs_dropped', keys: writes.flatMap(({ table, key, value }) => (table === 'cost' && value === null ? [key] : [])) });
+}
+
+/**
+ * Drops the first PURGE_STEP_ROWS_MAX calls of a context that is purged or cleared; the later steps drop the others. For nearly
+ * every context that is all of them, so its calls are never missing from the bill.
+ */
+export function dropCosts(tx: Transaction, { costKeys }: ContextHeader): void {
+  const { from = 0, end = 0 } = costKeys ?? {};
+  tx.emit({ type: 'costs_dropped', keys: Array.from({ length: Math.min(end - from, PURGE_STEP_ROWS_MAX) }, (_, i) => from + i) });
+}
+
+/** An unfinished fork was never seen, so its id can be used again. */
+export function purgeDone(tx: Transaction): Reply {
+  const { rows, context, header: { forkedFrom, hasOwnId }, stampMs } = tx.existing();
+  tx.write([listing('purging', context, false), ...unlist(rows, 'uncleaned', context)]);
+  if (forkedFrom !== null) tx.write([{ table: 'header', context, key: '', value: null }]);
+  else if (hasOwnId === true) tx.write([reservationWrite(context, stampMs)]);
+  return { ok: true, type: 'purge_done' };
 }
 
 /** Also of an unfinished fork or restore, whose settings `rows.config` hides. */
@@ -70,7 +91,9 @@ function rootIn(config: ContextConfig | null): { root: string } | null {
   return typeof root === 'string' && ROOT.test(root) && root.isWellFormed() ? { root } : null;
 }
 
-export function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
+/** Ends the context. Nobody waits for the cleanup after an `expiry`. */
+export function erase(tx: Transaction, cause: 'purge' | 'expiry', format = tx.format): void {
+  const { rows, context, header: before, stampMs } = tx.existing();
   const labels = hasRule(format, 'unindexUnfinished') ? indexedConfig(rows, context) : (rows.config(context) ?? null);
   const version = Math.max(before.version, before.skipTo ?? 0) + 1;
   // A late repetition of the restore must not bring the context back.
@@ -82,22 +105,19 @@ export function erase(rows: Rows, context: string, before: ContextHeader, { stam
   // For `updatedBeforePurge`.
   const age = hasRule(format, 'stagedRetention') && { lastMessageAt: before.updatedAt };
   // Somebody waits for an erasure of messages, or for the id of an unfinished copy.
-  const isAwaited = reply.type === 'purge' || before.erasing || before.status === 'copying';
+  const isAwaited = cause === 'purge' || before.erasing || before.status === 'copying';
   const stage = isAwaited || !hasRule(format, 'stagedRetention') ? 'purging' : 'expired';
   const family = hasRule(format, 'purgedFamily') && rootIn(labels);
   const departures = hasRule(format, 'departures') && { notesDepartures: true };
-  return {
-    reply: reply.type === 'purge' ? { ...reply, ...family } : reply,
-    events: [{ type: 'purged', context, version }],
-    writes: [
-      { table: 'config', context, key: '', value: null },
-      listing('unarchived', context, false),
-      listing('expiring', context, false),
-      hasRule(format, 'purgeFingerprints') ? { table: stage, context, key: '', value: termFingerprints(context, labels) } : listing('purging', context, true),
-      ...indexWrites(rows, context, labels, null),
-      ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
-    ],
-    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...family, ...departures, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
-    config: null,
-  };
+  tx.write([
+    { table: 'config', context, key: '', value: null },
+    listing('unarchived', context, false),
+    listing('expiring', context, false),
+    hasRule(format, 'purgeFingerprints') ? { table: stage, context, key: '', value: termFingerprints(context, labels) } : listing('purging', context, true),
+    ...indexWrites(rows, context, labels, null),
+    ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
+  ]);
+  tx.setHeader({ ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...family, ...departures, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null });
+  tx.emit({ type: 'purged', context, version });
+  dropCosts(tx, before);
 }

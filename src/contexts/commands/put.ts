@@ -4,42 +4,60 @@ import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { DEFAULT_CONFIG } from '../records/default-settings.ts';
 import { encodeConfig, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
-import { hasRule } from '../records/format-rules.ts';
+import { CALL_FORMAT, hasRule } from '../records/format-rules.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
+import { refuse, windowEvent } from '../records/outcome.ts';
+import type { Reply, Target } from '../records/outcome.ts';
 import { mayLeaveRoom } from '../window/refill.ts';
 import { listing } from '../records/tables.ts';
-import type { Rows, Write } from '../records/tables.ts';
+import type { Write } from '../records/tables.ts';
 import { revisionWrite } from '../records/window-history.ts';
+import type { Transaction } from './transaction.ts';
 
-export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
+export function put(tx: Transaction, command: CommandOf<'put'>): Reply {
+  const { settings, ifConfigRevision, mustExist } = command;
+  if (tx.header !== undefined) return changeSettings(tx, command);
   if (mustExist) return refuse('context_not_found');
-  if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
-  const config = configAfter(DEFAULT_CONFIG, settings, format);
-  if (!validConfig(config)) return refuse('invalid_command');
-  const header = { ...newHeader(stampMs), ...(hasRule(format, 'windowFloor') ? { rules: NEW_RULES } : {}) };
-  const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config)];
-  return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
+  return ifConfigRevision > 0 ? { ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 } : create(tx, settings);
 }
 
-export function changeSettings(target: Target, { settings, ifConfigRevision, mustExist }: CommandOf<'put'>, commandFormat: number): Outcome {
+export function create(tx: Transaction, settings: CommandOf<'put'>['settings']): Reply {
+  const { rows, context, stampMs } = tx;
+  const config = configAfter(DEFAULT_CONFIG, settings, settingsFormat(tx));
+  if (!validConfig(config)) return refuse('invalid_command');
+  const header = { ...newHeader(stampMs), ...(tx.has('windowFloor') ? { rules: NEW_RULES } : {}) };
+  tx.write([...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config)]);
+  tx.setHeader(header);
+  tx.setConfig(config);
+  return { ok: true, type: 'put', created: true };
+}
+
+function changeSettings(tx: Transaction, { settings, ifConfigRevision, mustExist }: CommandOf<'put'>): Reply {
+  const target = tx.target();
   const { rows, context, header: before, config, stampMs, format } = target;
   const { configRevision, window } = before;
   const expectsNone = hasRule(format, 'putIfAbsent') && ifConfigRevision === 0 && !mustExist;
-  if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
-  const next = configAfter(config, settings, format);
+  if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return { ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision };
+  const next = configAfter(config, settings, settingsFormat(tx));
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
-  if (equalBytes(encodeConfig({ dialect: '', ...config }), encodeConfig({ dialect: '', ...next }))) return answer(reply);
-  const header: ContextHeader = { ...refitted(target, next, commandFormat), configRevision: configRevision + 1, updatedAt: stampMs };
+  if (equalBytes(encodeConfig({ dialect: '', ...config }), encodeConfig({ dialect: '', ...next }))) return reply;
+  const header: ContextHeader = { ...refitted(target, next), configRevision: configRevision + 1, updatedAt: stampMs };
   const wasDue = needsCompaction(config, window.tokens, header);
   const event = windowEvent(context, header, next, wasDue);
   // A new budget is an event only where it makes compaction due, or no longer due.
-  const events: ContextEvent[] = event.needsCompaction === wasDue ? [] : [event];
+  if (event.needsCompaction !== wasDue) tx.emit(event);
   const indexed = equalBytes(config.metadataText, next.metadataText) ? [] : indexWrites(rows, context, config, next);
-  return { reply, events, writes: [...configWrites(context, header, next, config.ttlSeconds), ...indexed], header, config: next };
+  tx.write([...configWrites(context, header, next, config.ttlSeconds), ...indexed]);
+  tx.setHeader(header);
+  tx.setConfig(next);
+  return reply;
+}
+
+/** The format by whose rules the settings change. */
+function settingsFormat(tx: Transaction): number {
+  return tx.command.type === 'call_begin' && !tx.has('settingsOfCalls') ? CALL_FORMAT : tx.format;
 }
 
 /** The gateway replaces the default budget, unless somebody has chosen it. */
@@ -50,10 +68,10 @@ function configAfter(config: ContextConfig, settings: Partial<ContextConfig>, fo
 }
 
 /** Settings that may leave room make a refill due. Reports of the former model say nothing about the next one. */
-function refitted(target: Target, next: ContextConfig, commandFormat: number): ContextHeader {
+function refitted(target: Target, next: ContextConfig): ContextHeader {
   const { header, config: before } = target;
   if (header.rules === undefined) return header;
-  const isDue = header.rules.cutTokens > 0 && mayLeaveRoom(target, next, commandFormat);
+  const isDue = header.rules.cutTokens > 0 && mayLeaveRoom(target, next);
   return { ...withRules(header, isDue ? REFILL_DUE : {}), reports: next.model === before.model ? header.reports : [] };
 }
 

@@ -24,20 +24,20 @@ import type { ContextConfig, ContextHeader, Restoring } from '../records/context
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
 import { validIdBlock } from '../records/message-ids.ts';
 import { indexWrites } from '../records/metadata-index.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { ContextEvent, Outcome } from '../records/outcome.ts';
+import { refuse, windowEvent } from '../records/outcome.ts';
+import type { Reply } from '../records/outcome.ts';
 import { NEXT_SUMMARY_ROW, summaryKey } from '../records/summary.ts';
 import { listing } from '../records/tables.ts';
-import type { Rows, Table, Write } from '../records/tables.ts';
+import type { Rows, Table } from '../records/tables.ts';
 import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
-import { withWrites } from '../window/window-items.ts';
 import { decodeErasures } from '../records/erasures.ts';
-import { indexedConfig, purge, type Proposal } from './purge.ts';
+import { erase, indexedConfig } from './purge.ts';
 import { expiresAt } from './when-a-ttl-expires.ts';
 import { hasten, unlist } from './retention.ts';
 import { withUsedVersions } from './skip-versions.ts';
 import { decodeTracedAuthor } from '../records/people/authors.ts';
 import { predatesRooms } from '../records/people/ownership.ts';
+import type { Transaction } from './transaction.ts';
 
 export const RESTORE_ROWS_MAX = 1000;
 /**
@@ -88,39 +88,32 @@ type Step = CommandOf<'restore'>;
  */
 const NO_SOURCE = { id: '', seq: 0, version: 0 };
 
-export function restore(
-  rows: Rows,
-  proposal: Proposal,
-  step: Step,
-  before: ContextHeader | undefined,
-): Outcome {
-  const { stampMs, format } = proposal;
+export function restore(tx: Transaction, step: Step): Reply {
+  const { rows, header: before, writeMs, format } = tx;
   const { context, source } = step;
   const isContinued = before?.restoring?.source === source;
-  const obstacle = isContinued ? null : obstacleOf(rows, proposal, step, before);
+  const obstacle = isContinued ? null : obstacleOf(tx, step);
   if (obstacle !== null) return obstacle;
   const restoring = withRows(
     before?.restoring ?? { source, message: [], cut: [], cost: [] },
     step.rows,
   );
   if (restoring === null || !knowsTables(format, step)) return refuse('invalid_command');
-  const writes = step.rows.map((row): Write => ({ ...row, context }));
-  if (before?.hasOwnId === true) writes.push(...unlist(rows, 'reserved', context));
-  const version = hasRule(format, 'separateLives') ? (before?.version ?? 0) : 0;
-  if (step.last !== null) return finish(rows, proposal, step, { restoring, writes, version });
-  if (hasRule(format, 'separateLives') && !isContinued) {
+  tx.write(step.rows.map((row) => ({ ...row, context })));
+  if (before?.hasOwnId === true) tx.write(unlist(rows, 'reserved', context));
+  const version = tx.has('separateLives') ? (before?.version ?? 0) : 0;
+  if (step.last !== null) return finish(tx, step, { restoring, version });
+  if (tx.has('separateLives') && !isContinued) {
     // Store and index the settings with the first step, so that an erasure of the context's user or
     // tenant also finds an unfinished restore.
     const config = step.config === undefined ? DEFAULT_CONFIG : decodeConfig(step.config);
     if (config === null || !isKnownIn(format, config)) return refuse('invalid_command');
-    writes.push({ table: 'config', context, key: '', value: encodeConfig(config) });
-    writes.push(...indexWrites(rows, context, null, config));
+    tx.write([{ table: 'config', context, key: '', value: encodeConfig(config) }]);
+    tx.write(indexWrites(rows, context, null, config));
   }
-  return {
-    ...progress('copying'),
-    writes: [...writes, listing('expiring', context, true)],
-    header: { ...copyingHeader(before, stampMs), version, restoring },
-  };
+  tx.write([listing('expiring', context, true)]);
+  tx.setHeader({ ...copyingHeader(before, writeMs), version, restoring });
+  return progress('copying');
 }
 
 function knowsTables(format: number, { rows }: Step): boolean {
@@ -136,14 +129,10 @@ function copyingHeader(before: ContextHeader | undefined, stampMs: number): Cont
 
 /**
  * Checks a step that does not continue a running restore. Null if the step may begin a new restore;
- * otherwise the outcome to return instead.
+ * otherwise the reply to return instead.
  */
-function obstacleOf(
-  rows: Rows,
-  { stampMs, format }: Proposal,
-  { context, run, isFirst }: Step,
-  before: ContextHeader | undefined,
-): Outcome | null {
+function obstacleOf(tx: Transaction, { context, run, isFirst }: Step): Reply | null {
+  const { rows, header: before } = tx;
   if (before === undefined) return isFirst ? null : refuse('context_not_found');
   if (before.restored?.run === run) {
     return before.status === 'purged' ? refuse('context_purged') : progress('restored');
@@ -151,19 +140,18 @@ function obstacleOf(
   if (before.status === 'tombstoned') return refuse('context_tombstoned');
   if (before.status === 'purged') {
     if (!isFirst) return refuse('context_purged');
-    const hastened = hasten(rows, context);
-    if (hastened !== null) return { ...progress('purging'), ...hastened };
+    if (hasten(tx)) return progress('purging');
     return rows.get('purging', context, '') === undefined ? null : progress('purging');
   }
   if (before.restoring === undefined || !isFirst) return refuse('context_exists');
   // An unfinished restore from another backup holds the id. Purge its rows first, so that the two
   // backups do not mix.
-  const purged = purge(rows, context, before, { stampMs, format: Math.max(format, FLOOR_FORMAT) });
-  return { ...purged, reply: progress('purging').reply };
+  erase(tx, 'purge', Math.max(tx.format, FLOOR_FORMAT));
+  return progress('purging');
 }
 
-function progress(status: 'copying' | 'purging' | 'restored'): Outcome {
-  return answer({ ok: true, type: 'restore', status });
+function progress(status: 'copying' | 'purging' | 'restored'): Reply {
+  return { ok: true, type: 'restore', status };
 }
 
 /**
@@ -186,14 +174,12 @@ function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
 
 interface Received {
   readonly restoring: Restoring;
-  /** Rows of this step. */
-  readonly writes: readonly Write[];
   /** The highest version that the id had before this restore. */
   readonly version: number;
 }
 
-function finish(rows: Rows, proposal: Proposal, step: Step, received: Received): Outcome {
-  const { stampMs, format } = proposal;
+function finish(tx: Transaction, step: Step, received: Received): Reply {
+  const { rows, writeMs: stampMs, format } = tx;
   const { context, run, last } = step;
   const saved = last && decodeHeader(last.header);
   const config = last && decodeConfig(last.config);
@@ -215,19 +201,19 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
     claim: null,
     restored: { incarnation: stampMs + 1, run },
   };
-  const writes: Write[] = [
-    ...received.writes,
+  tx.write([
     { table: 'config', context, key: '', value: last.config },
     listing('expiring', context, expires),
     ...indexWrites(rows, context, indexedConfig(rows, context), config),
-  ];
-  const events: ContextEvent[] = [];
-  if (header.status === 'active') events.push(windowEvent(context, header, config, false));
+  ]);
+  tx.setHeader(header);
+  tx.setConfig(config);
+  if (header.status === 'active') tx.emit(windowEvent(context, header, config, false));
   if (header.erasing) {
-    writes.push({ table: 'purging', context, key: '', value: last.erasures });
-    events.push({ type: 'erasing', context, version: header.version });
+    tx.write([{ table: 'purging', context, key: '', value: last.erasures }]);
+    tx.emit({ type: 'erasing', context, version: header.version });
   }
-  return { ...progress('restored'), events, writes, header, config };
+  return progress('restored');
 }
 
 /**
@@ -265,7 +251,7 @@ function isWhole(
   rows: Rows,
   context: string,
   { lastSeq, cutCount, costKeys, window, summary }: ContextHeader,
-  { restoring: { message, cut, cost }, writes }: Received,
+  { restoring: { message, cut, cost } }: Received,
 ): boolean {
   const missing = [
     gaps(message, 1, lastSeq + 1),
@@ -273,13 +259,12 @@ function isWhole(
     gaps(cost, costKeys?.from ?? 0, costKeys?.end ?? 0),
   ];
   if (missing.some(({ length }) => length > 0) || countOf(message) > lastSeq) return false;
-  const all = withWrites(rows, writes);
   for (let index = 0; index < window.replacementCount; index++) {
     const key = replacementKey(window.replacementVersion, index);
-    if (all.get('replacement', context, key) === undefined) return false;
+    if (rows.get('replacement', context, key) === undefined) return false;
   }
-  if (summary?.next && all.get('summary', context, '') === undefined) return false;
+  if (summary?.next && rows.get('summary', context, '') === undefined) return false;
   return (
-    !window.summary || all.get('replacement', context, summaryKey(window.summary)) !== undefined
+    !window.summary || rows.get('replacement', context, summaryKey(window.summary)) !== undefined
   );
 }

@@ -1,27 +1,40 @@
 /** Moves a purged context between the stages of records/retention.ts. */
-import { answer, type Outcome } from '../records/outcome.ts';
+import type { Reply } from '../records/outcome.ts';
 import { DEFERRED_TABLES, hasReservationEnded } from '../records/retention.ts';
 import type { Rows, Table, Write } from '../records/tables.ts';
+import { isVisible } from '../records/context-record.ts';
+import type { Transaction } from './transaction.ts';
 
-export const RETENTION_DONE = answer({ ok: true, type: 'retention' });
+export const RETENTION_DONE: Reply = { ok: true, type: 'retention' };
 
 /**
  * Moves an expired context from the deferred cleanup to the table `purging`, which is cleaned at
- * once because a client waits for it. Null if no deferred cleanup of the context is pending.
+ * once because a client waits for it. False if no deferred cleanup of the context is pending.
  */
-export function hasten(rows: Rows, context: string): Pick<Outcome, 'writes' | 'events'> | null {
+export function hasten(tx: Transaction): boolean {
+  const { rows, context } = tx;
   const writes = DEFERRED_TABLES.flatMap((from) => move(rows, context, { from, to: 'purging' }));
-  return writes.length === 0 ? null : { writes, events: [{ type: 'hastened', context }] };
+  if (writes.length === 0) return false;
+  tx.write(writes);
+  tx.emit({ type: 'hastened', context });
+  return true;
 }
 
-export function deferCleaning(rows: Rows, context: string): Outcome {
-  return { ...RETENTION_DONE, writes: move(rows, context, { from: 'expired', to: 'uncleaned' }) };
+export function deferCleaning(tx: Transaction): Reply {
+  tx.write(move(tx.rows, tx.context, { from: 'expired', to: 'uncleaned' }));
+  return RETENTION_DONE;
 }
 
-export function forget(rows: Rows, context: string, stampMs: number): Outcome {
-  if (!hasReservationEnded(rows.get('reserved', context, ''), stampMs)) return RETENTION_DONE;
-  const writes = [deletion('reserved', context), deletion('header', context)];
-  return { ...RETENTION_DONE, writes };
+export function noteOwnId(tx: Transaction): Reply {
+  if (isVisible(tx.header)) tx.setHeader({ ...tx.header, hasOwnId: true });
+  return RETENTION_DONE;
+}
+
+export function forget(tx: Transaction): Reply {
+  const { rows, context, stampMs } = tx.existing();
+  if (hasReservationEnded(rows.get('reserved', context, ''), stampMs))
+    tx.write([deletion('reserved', context), deletion('header', context)]);
+  return RETENTION_DONE;
 }
 
 /**

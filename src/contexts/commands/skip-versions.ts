@@ -14,7 +14,9 @@ import type { ContextHeader } from '../records/context-record.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCut } from '../records/window-history.ts';
 import { statusCut } from './tombstone.ts';
-import type { StepCommand } from './transaction.ts';
+import type { Command } from '../records/commands.ts';
+import type { Reply } from '../records/outcome.ts';
+import type { Transaction } from './transaction.ts';
 
 /** Sets `skipTo` in a restored header, so that no version up to `usedVersion` is used again. */
 export function withUsedVersions(header: ContextHeader, usedVersion: number): ContextHeader {
@@ -22,19 +24,12 @@ export function withUsedVersions(header: ContextHeader, usedVersion: number): Co
   return usedVersion > header.version ? { ...header, skipTo } : header;
 }
 
-interface Skipped {
-  readonly header: ContextHeader;
-  readonly write: Write;
-  /** The command without its `if_version`, which was already checked before the skip. */
-  readonly command: StepCommand;
-}
-
-/** Advances the header to version `skipTo`, and records the skipped versions in a no-op cut. */
+/** The header at version `skipTo`, and the no-op cut that records the skipped versions. */
 export function skipUsed(
   before: ContextHeader,
   context: string,
   stampMs: number,
-): Omit<Skipped, 'command'> {
+): { readonly header: ContextHeader; readonly write: Write } {
   const { skipTo: version = before.version, ...rest } = before;
   const cutCount = before.cutCount + 1;
   const cut = { ...statusCut(before, version, stampMs), firstSkipped: before.version + 1 };
@@ -44,17 +39,42 @@ export function skipUsed(
   };
 }
 
-/** Prepares the first command that raises the version after a restore: skips the used versions. */
-export function skipVersions(
-  before: ContextHeader,
-  command: StepCommand,
-  stampMs: number,
-): Skipped {
-  return {
-    ...skipUsed(before, command.context, stampMs),
-    command:
-      command.type === 'draft_finish'
-        ? { ...command, append: { ...command.append, ifVersion: -1 } }
-        : { ...command, ...('ifVersion' in command && { ifVersion: -1 }) },
-  };
+/** Skips the used versions, if there are any. The caller then raises the version. */
+export function skipVersions(tx: Transaction): void {
+  const { context, header, stampMs } = tx.existing();
+  if (!hasUsedVersions(header)) return;
+  const skipped = skipUsed(header, context, stampMs);
+  tx.write([skipped.write]);
+  tx.setHeader(skipped.header);
+}
+
+/**
+ * Runs a handler. Only a command that makes a version skips the used ones, and only running it
+ * tells. So the first such command after a restore is rolled back, and runs again after the skip.
+ */
+export function runSkippingVersions(
+  tx: Transaction,
+  command: Command,
+  run: (tx: Transaction, command: Command) => Reply,
+): Reply {
+  const { header } = tx;
+  if (header?.status !== 'active' || !hasUsedVersions(header)) return run(tx, command);
+  const before = tx.rows;
+  const reply = run(tx, command);
+  const { status, version } = tx.existing().header;
+  if (!reply.ok || version === header.version || status === 'purged') return reply;
+  tx.rollBack(before);
+  skipVersions(tx);
+  return run(tx, unconditional(command));
+}
+
+function hasUsedVersions({ skipTo = 0, version }: ContextHeader): boolean {
+  return skipTo > version;
+}
+
+/** The command without its `if_version`, which the first run has checked. */
+function unconditional(command: Command): Command {
+  return command.type === 'draft_finish'
+    ? { ...command, append: { ...command.append, ifVersion: -1 } }
+    : { ...command, ...('ifVersion' in command && { ifVersion: -1 }) };
 }

@@ -2,43 +2,34 @@
  * `tombstone` closes a context for writes, and `undelete` reopens it. Each raises the version by 1.
  */
 import type { ContextHeader } from '../records/context-record.ts';
-import { listAside } from '../records/draft-rows.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCut, type CutRecord } from '../records/window-history.ts';
-import type { StepCommand } from './transaction.ts';
+import { windowEvent, type Reply } from '../records/outcome.ts';
+import type { Transaction } from './transaction.ts';
 
-export function tombstone({ context, header, stampMs }: Target): Outcome {
-  const outcome = answer({ ok: true, type: 'tombstone' });
-  if (header.status === 'tombstoned') return outcome;
-  const version = header.version + 1;
-  return {
-    ...outcome,
-    events: [{ type: 'tombstoned', context, version }],
-    header: { ...header, status: 'tombstoned', version, updatedAt: stampMs },
-  };
+export function tombstone(tx: Transaction): Reply {
+  const { context, header, stampMs } = tx.target();
+  if (header.status === 'active') {
+    const version = header.version + 1;
+    tx.setHeader({ ...header, status: 'tombstoned', version, updatedAt: stampMs });
+    tx.emit({ type: 'tombstoned', context, version });
+  }
+  return { ok: true, type: 'tombstone' };
 }
 
-/**
- * Refuses a write to a tombstoned context; null if the command may proceed. The exception is
- * `draft_add` for a call aside (calls.ts): that call stores no message, so it may still renew its
- * draft.
- */
-export function refusalOfTombstoned(target: Target, command: StepCommand): Outcome | null {
-  const { rows, context, header } = target;
-  if (header.status === 'active') return null;
-  const isAside = command.type === 'draft_add' && listAside(rows, context).includes(command.draft);
-  return isAside ? null : refuse('context_tombstoned');
+/** False for the first change after a restore, which writes a cut (skip-versions.ts). */
+export function needsNoCut({ status, skipTo = 0, version }: ContextHeader): boolean {
+  return status !== 'active' || skipTo <= version;
 }
 
 /**
  * Reopens a tombstoned context. The window history assumes that every version without a cut record
  * added a message. So the versions of the tombstone and of this command each get a no-op cut.
  */
-export function undelete({ context, header: before, config, stampMs }: Target): Outcome {
-  const outcome = answer({ ok: true, type: 'undelete' });
-  if (before.status === 'active') return outcome;
+export function undelete(tx: Transaction): Reply {
+  const { context, header: before, config, stampMs } = tx.target();
+  const reply = { ok: true, type: 'undelete' } as const;
+  if (before.status === 'active') return reply;
   const { version, cutCount } = before;
   const writes = [before.updatedAt, stampMs].map((at, i): Write => {
     const value = encodeCut(statusCut(before, version + i, at));
@@ -51,8 +42,11 @@ export function undelete({ context, header: before, config, stampMs }: Target): 
     cutCount: cutCount + writes.length,
     updatedAt: stampMs,
   };
+  tx.write(writes);
+  tx.setHeader(header);
   // A compaction that was due could not run while the context was tombstoned, so announce it again.
-  return { ...outcome, writes, header, events: [windowEvent(context, header, config, false)] };
+  tx.emit(windowEvent(context, header, config, false));
+  return reply;
 }
 
 /** A no-op cut record, for a version that adds no message and leaves the window as it is. */

@@ -1,147 +1,378 @@
 /**
- * Runs several commands on one context atomically. Each step sees the writes of the earlier steps.
- * The writes are only buffered, and are stored only if the caller returns `outcome()`. To abort,
- * the caller returns a refusal instead.
+ * The transaction of one log entry, and the only overlay over the stored rows. Handlers write
+ * through it, and tell it what they did. Nothing is stored unless the command is accepted.
+ *
+ * `rows` is a snapshot: it keeps showing the state at the moment it was taken. So a handler compares
+ * the rows before and after a write, and a refused step is rolled back to the snapshot before it.
  */
+import type { MessageHeads } from '../records/apply-caches.ts';
+import type { ModelCall } from '../records/calls/model-calls.ts';
 import type { Command } from '../records/commands.ts';
-import { isVisible, writtenAt, type ContextHeader } from '../records/context-record.ts';
-import { CALL_FORMAT } from '../records/format-rules.ts';
-import type { ContextEvent, Outcome, Reply, Target } from '../records/outcome.ts';
-import { headerWrite, type RowKey, type Rows, type Table, type Write } from '../records/tables.ts';
-import type { ArchiveCommand } from './archiving.ts';
-import type { CoolingCommand } from './cooling.ts';
-import type { ReportStep } from './usage-reports.ts';
+import { isVisible, writtenAt } from '../records/context-record.ts';
+import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
+import type { Draft } from '../records/draft-rows.ts';
+import { hasRule, stepFormat, type Rule } from '../records/format-rules.ts';
+import { MessageIds } from '../records/message-ids.ts';
+import type { ContextEvent, Outcome, Refusal, Reply, Target } from '../records/outcome.ts';
+import { headerWrite } from '../records/tables.ts';
+import type { IdIndex, RowKey, Rows, Table, Write } from '../records/tables.ts';
+import type { WindowView } from '../records/window-history.ts';
+import { WriteLog } from './write-log.ts';
 
-/** A command that can run as one step of a transaction, because it is not composed of others. */
-export type StepCommand = Exclude<
-  Command,
-  | {
-      type:
-        | 'call_begin'
-        | 'call_end'
-        | 'ledger_add'
-        | 'mark_lost'
-        | 'salvage'
-        | 'erase_author'
-        | 'fence'
-        | 'forget_departures';
-    }
-  | CoolingCommand
-  | ArchiveCommand
->;
-
-interface Scope {
-  readonly context: string;
+export interface Entry {
+  readonly command: Command;
+  /** The cluster's time when the command was proposed, in milliseconds since the epoch. */
   readonly stampMs: number;
-  readonly apply: (rows: Rows, step: StepCommand) => Outcome;
+  /** The format in which the command was encoded (records/format-rules.ts). */
+  readonly format: number;
+  /** The entry's index in the Raft log of its group. Absent for a command that is in no log. */
+  readonly index?: number | undefined;
 }
 
-/** The part of an outcome that changes the state. */
-export type Change = Partial<Omit<Outcome, 'reply' | 'headers'>>;
+/** What a handler did. Subscribers get the ContextEvents. The other two are for consequences. */
+export type Event =
+  | ContextEvent
+  /** An open draft has ended. `draft` has its final state. */
+  | { readonly type: 'draft_closed'; readonly id: string; readonly draft: Draft }
+  /** These rows of the table `cost` are deleted, or no longer belong to the context. */
+  | { readonly type: 'costs_dropped'; readonly keys: readonly RowKey[] };
 
-export class Transaction {
-  readonly context: string;
-  readonly stampMs: number;
-  /** The rows before the first step. */
-  readonly stored: Rows;
-  readonly #apply: Scope['apply'];
-  readonly #rows: Rows;
-  readonly #uncachedRows: Rows;
-  /** The last write of each row, by table and `#nameOf`. */
-  readonly #tables = new Map<Table, Map<RowKey, Write>>();
-  readonly #events: ContextEvent[] = [];
-  #header: Outcome['header'] = null;
-  #config: Outcome['config'] = null;
-  #call: Outcome['call'];
-  #writeCount = 0;
+/** A usage report as a step. `view` spares reading the window, if it has the report's version. */
+export type ReportStep = Extract<Command, { type: 'usage' | 'model_call' }> & {
+  readonly view?: WindowView | null;
+};
 
-  constructor(stored: Rows, { context, stampMs, apply }: Scope) {
-    this.stored = stored;
-    this.context = context;
-    this.stampMs = stampMs;
-    this.#apply = apply;
-    this.#uncachedRows = {
-      header: (id) => (id === context ? this.header : stored.header(id)),
-      config: (id) =>
-        id === context && !isVisible(this.header) ? undefined : (this.#config ?? stored.config(id)),
-      get: (table, id, key) => {
-        const write = this.#tables.get(table)?.get(this.#nameOf(id, key));
-        return write === undefined ? stored.get(table, id, key) : (write.value ?? undefined);
-      },
-    };
-    this.#rows = { ...this.#uncachedRows, ids: (id) => stored.ids?.(id) };
-    if (stored.heads !== undefined) this.#rows.heads = stored.heads.bind(stored);
+/** An accepted command or step, with the rows before it. */
+export interface Applied {
+  readonly command: Command;
+  readonly before: Snapshot;
+}
+
+/** Follows a command in the same transaction (consequences/order.ts), and may still refuse it. */
+export type Consequence = (tx: Transaction, applied: Applied) => Refusal | void;
+
+/** Runs commands by their rows in table.ts, which the handlers cannot import. */
+export interface Runner {
+  readonly step: (tx: Transaction, command: Command) => Reply;
+  readonly command: (tx: Transaction, command: Command) => Reply;
+}
+
+/** Everything that a rollback restores. */
+interface State {
+  writeCount: number;
+  /** Writes to the table `message`, which outdate the stored index of ids. */
+  messageCount: number;
+  eventCount: number;
+  missCount: number;
+  /** Calls of `setHeader`. A handler may set the header unchanged, to have it stored. */
+  headerCount: number;
+  /** Null while it is the stored one. */
+  header: ContextHeader | null;
+  config: ContextConfig | null;
+  call: ModelCall | undefined;
+}
+
+/** The rows of a transaction at one moment. */
+export class Snapshot implements Rows {
+  readonly state: Readonly<State>;
+  readonly #tx: Transaction;
+
+  constructor(tx: Transaction, state: State) {
+    this.#tx = tx;
+    this.state = state;
   }
 
-  get header(): ContextHeader | undefined {
-    return this.#header ?? this.stored.header(this.context);
+  header(id: string): ContextHeader | undefined {
+    const { context, stored } = this.#tx;
+    return (id === context ? this.state.header : null) ?? stored.header(id);
   }
 
-  /** The number of writes so far. A row that is written twice counts twice. */
-  get writeCount(): number {
-    return this.#writeCount;
+  config(id: string): ContextConfig | undefined {
+    const { context, stored } = this.#tx;
+    if (id !== context) return stored.config(id);
+    return isVisible(this.header(id)) ? (this.state.config ?? stored.config(id)) : undefined;
   }
 
-  /** The rows after the steps so far. */
-  get rows(): Rows {
-    // The message caches reflect the stored state. Once a step has raised the version they are
-    // outdated, so later steps bypass them.
-    const hasChanged = this.header?.version !== this.stored.header(this.context)?.version;
-    return hasChanged ? this.#uncachedRows : this.#rows;
-  }
-
-  /** The context after the steps so far. Throws if it is missing, purged or still being copied. */
-  target(): Target {
-    const { context, header, rows } = this;
-    const config = rows.config(context);
-    if (header === undefined || config === undefined) throw new Error('the context is not visible');
-    const stampMs = Math.max(this.stampMs, writtenAt(header));
-    return { rows, context, header, config, stampMs, format: CALL_FORMAT };
-  }
-
-  /** A step that is refused changes nothing. */
-  run(step: StepCommand | ReportStep): Reply {
-    const outcome = this.#apply(this.rows, step);
-    if (outcome.reply.ok) this.add(outcome);
-    return outcome.reply;
-  }
-
-  add({ writes = [], events = [], header, config, call }: Change): void {
-    for (const write of writes) {
-      const written = this.#tables.get(write.table) ?? new Map<RowKey, Write>();
-      this.#tables.set(write.table, written.set(this.#nameOf(write.context, write.key), write));
-    }
-    this.#writeCount += writes.length;
-    for (const event of events) this.#events.push(event);
-    this.#header = header ?? this.#header;
-    this.#config = config ?? this.#config;
-    this.#call = call ?? this.#call;
+  get(table: Table, context: string, key: RowKey): Uint8Array | undefined {
+    return this.#tx.readAt(this, { table, context, key });
   }
 
   /**
-   * Like `add`, but also writes the header's row. Steps passed to `run` write that row themselves.
+   * The cache of heads follows the stored messages, so it is outdated once a step has raised the
+   * version. It is also withheld from a step that may run twice (skip-versions.ts).
    */
-  addWithHeader(change: Change & { readonly header: ContextHeader }): void {
-    this.add(change);
-    this.add({ writes: [headerWrite(this.context, change.header)] });
+  heads(id: string): MessageHeads | undefined {
+    const { stored } = this.#tx;
+    const { version, skipTo = 0 } = this.header(id) ?? { version: -1 };
+    const isCurrent = version === stored.header(id)?.version && skipTo <= version;
+    return isCurrent ? stored.heads?.(id) : undefined;
+  }
+
+  ids(): IdIndex | undefined {
+    return this.#tx.idsAt(this);
+  }
+}
+
+/** The context as a handler found it. */
+export interface StepTarget extends Target {
+  readonly rows: Snapshot;
+}
+
+export class Transaction {
+  /** The rows before the entry. */
+  readonly stored: Rows;
+  /** The entry's own command, also while one of its steps runs. */
+  readonly command: Command;
+  readonly context: string;
+  readonly stampMs: number;
+  readonly index: number | undefined;
+  #format: number;
+  readonly #runner: Runner;
+  readonly #log: WriteLog;
+  #events: Event[] = [];
+  /** Seqs of the messages that were read and are not stored. */
+  readonly #missed: number[] = [];
+  #state: State = {
+    writeCount: 0,
+    messageCount: 0,
+    eventCount: 0,
+    missCount: 0,
+    headerCount: 0,
+    header: null,
+    config: null,
+    call: undefined,
+  };
+  #ids: MessageIds | undefined;
+  #isMergeDue = false;
+  readonly #extras: { headers?: ReadonlyMap<string, ContextHeader>; isReported?: true } = {};
+
+  constructor(stored: Rows, { command, stampMs, format, index }: Entry, runner: Runner) {
+    this.stored = stored;
+    this.command = command;
+    this.context = command.context;
+    this.stampMs = stampMs;
+    this.index = index;
+    this.#format = format;
+    this.#runner = runner;
+    this.#log = new WriteLog(command.context);
+  }
+
+  // Reading
+
+  get format(): number {
+    return this.#format;
+  }
+
+  has(rule: Rule): boolean {
+    return hasRule(this.#format, rule);
+  }
+
+  get rows(): Snapshot {
+    const counts = { eventCount: this.#events.length, missCount: this.#missed.length };
+    return new Snapshot(this, { ...this.#state, ...counts });
+  }
+
+  get header(): ContextHeader | undefined {
+    return this.#state.header ?? this.stored.header(this.context);
+  }
+
+  /** The time of a write to the context. It never runs backwards, even if the stamps do. */
+  get writeMs(): number {
+    const { header, stampMs } = this;
+    return header === undefined ? stampMs : Math.max(stampMs, writtenAt(header));
+  }
+
+  /** The context in any state but absent, which the command's `needs` must rule out. */
+  existing(): Omit<StepTarget, 'config'> {
+    const { rows, context, header, writeMs, format } = this;
+    if (header === undefined) throw new Error('the context does not exist');
+    return { rows, context, header, stampMs: writeMs, format };
+  }
+
+  /** The active or tombstoned context. The command's `needs` must rule out the other states. */
+  target(): StepTarget {
+    const { rows, context, header, writeMs, format } = this;
+    const config = rows.config(context);
+    if (header === undefined || config === undefined) throw new Error('the context is not visible');
+    return { rows, context, header, config, stampMs: writeMs, format };
+  }
+
+  /** For Snapshot. */
+  readAt({ state }: Snapshot, row: Omit<Write, 'value'>): Uint8Array | undefined {
+    const write = state.writeCount === 0 ? undefined : this.#log.find(row, state.writeCount);
+    if (write !== undefined) return write.value ?? undefined;
+    const value = this.stored.get(row.table, row.context, row.key);
+    if (value === undefined && row.table === 'message') this.#missed.push(Number(row.key));
+    return value;
+  }
+
+  /** For Snapshot. Once a message is written, the transaction keeps an index of its own. */
+  idsAt({ state: { messageCount } }: Snapshot): IdIndex | undefined {
+    const cached = messageCount === 0 ? this.stored.ids?.(this.context) : undefined;
+    if (cached !== undefined || messageCount !== this.#state.messageCount) return cached;
+    return (this.#ids ??= new MessageIds());
+  }
+
+  // Writing
+
+  write(writes: readonly Write[]): void {
+    for (const write of writes) {
+      this.#log.add(write);
+      if (write.table === 'message') this.#state.messageCount++;
+    }
+    this.#state.writeCount += writes.length;
+    this.#ids?.applied(writes, 0);
+  }
+
+  /** The header's row is written when a simple command ends (consequences/header.ts). */
+  setHeader(header: ContextHeader): void {
+    this.#state.header = header;
+    this.#state.headerCount++;
+  }
+
+  /** Sets the header and writes its row: for all but the handlers of simple commands. */
+  storeHeader(header: ContextHeader): void {
+    this.setHeader(header);
+    this.write([headerWrite(this.context, header)]);
+  }
+
+  /** For a command about several contexts. */
+  storeHeaders(headers: ReadonlyMap<string, ContextHeader>): void {
+    this.#extras.headers = headers;
+    this.write([...headers].map(([context, header]) => headerWrite(context, header)));
+  }
+
+  /** Announces new settings. The caller writes their rows. */
+  setConfig(config: ContextConfig): void {
+    this.#state.config = config;
+  }
+
+  /** Announces a stored model call. The caller writes its rows. */
+  setCall(call: ModelCall): void {
+    this.#state.call = call;
+  }
+
+  emit(event: Event): void {
+    this.#events.push(event);
+  }
+
+  /** Marks the entry as a change that the feed reports. */
+  report(): void {
+    this.#extras.isReported = true;
+  }
+
+  // Commands that consist of others. A refused one changes nothing.
+
+  /** Runs a simple command and stores its header. The caller sees to calls and drafts. */
+  step(command: Command | ReportStep): Reply {
+    const format = this.#format;
+    this.#format = stepFormat(format);
+    const reply = this.#runner.step(this, command);
+    this.#format = format;
+    return reply;
+  }
+
+  /** Runs a simple command with its consequences for calls and drafts too. */
+  run(command: Command): Reply {
+    return this.#runner.command(this, command);
+  }
+
+  // What has happened
+
+  get writes(): readonly Write[] {
+    return this.#log.all;
+  }
+
+  /** The header, if the entry has set one. */
+  get newHeader(): ContextHeader | null {
+    return this.#state.header;
+  }
+
+  /** The settings, if the entry has changed them. */
+  get newConfig(): ContextConfig | null {
+    return this.#state.config;
+  }
+
+  hasSetHeader(since: Snapshot): boolean {
+    return this.#state.headerCount > since.state.headerCount;
+  }
+
+  writesSince({ state }: Snapshot): readonly Write[] {
+    return this.#log.all.slice(state.writeCount);
+  }
+
+  eventsSince({ state }: Snapshot): readonly Event[] {
+    return this.#events.slice(state.eventCount);
+  }
+
+  hasEvent(since: Snapshot, ...types: readonly Event['type'][]): boolean {
+    return this.eventsSince(since).some(({ type }) => types.includes(type));
+  }
+
+  /** The seqs of the messages that were read since, and that the nodes do not have. */
+  missedSince({ state }: Snapshot): readonly number[] {
+    return this.#missed.slice(state.missCount);
+  }
+
+  /** Runs work that does without the messages that only the archive has. */
+  ignoringMisses<T>(work: () => T): T {
+    const { length } = this.#missed;
+    const result = work();
+    this.#missed.length = length;
+    return result;
+  }
+
+  // Taking back
+
+  rollBack({ state }: Snapshot): void {
+    if (state.writeCount < this.#state.writeCount) {
+      this.#log.replace(this.#log.all.slice(0, state.writeCount));
+      this.#ids = undefined;
+    }
+    this.#events.length = state.eventCount;
+    this.#state = { ...state };
+  }
+
+  rollBackHeader({ state }: Snapshot): void {
+    this.#state.header = state.header;
+    this.#state.headerCount = state.headerCount;
+  }
+
+  dropEvents(type: Event['type'], since: Snapshot): void {
+    const { eventCount } = since.state;
+    this.#events = this.#events.filter((event, at) => at < eventCount || event.type !== type);
+  }
+
+  // The end of the entry. These methods move writes, so earlier snapshots must not be read again.
+
+  /** Asks for `mergeWrites`, which otherwise does nothing. */
+  requireMerge(): void {
+    this.#isMergeDue = true;
+  }
+
+  /**
+   * Keeps only the last write of each row, if steps may have written a row many times. Replicas
+   * compare a hash of their writes in order, so which commands merge is part of the log's format.
+   */
+  mergeWrites(): void {
+    if (this.#isMergeDue) this.#replaceWrites(this.#log.merged());
+  }
+
+  dropWrites(table: Table): void {
+    this.#replaceWrites(this.#log.all.filter((write) => write.table !== table));
   }
 
   outcome(reply: Reply): Outcome {
-    const writes: Write[] = [];
-    for (const written of this.#tables.values())
-      for (const write of written.values()) writes.push(write);
-    return {
-      reply,
-      events: this.#events,
-      writes,
-      header: this.#header,
-      config: this.#config,
-      ...(this.#call !== undefined && { call: this.#call }),
-    };
+    const { header, config, call } = this.#state;
+    const events = this.#events.filter(
+      (event) => event.type !== 'draft_closed' && event.type !== 'costs_dropped',
+    );
+    const outcome = { reply, events, writes: this.#log.all, header, config, ...this.#extras };
+    return call === undefined ? outcome : { ...outcome, call };
   }
 
-  /** The map key of a row. A zero byte is a safe separator, because no context id contains one. */
-  #nameOf(context: string, key: RowKey): RowKey {
-    return context === this.context ? key : `${context}\0${key}`;
+  #replaceWrites(writes: Write[]): void {
+    this.#log.replace(writes);
+    this.#state.writeCount = writes.length;
   }
 }

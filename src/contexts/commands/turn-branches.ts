@@ -20,7 +20,7 @@ export function moveBranches(tx: Transaction, turn: TurnChanges, before: Context
     const displaced = currentBefore(tx, turn.append.rewindTo + 1, firstSeq);
     // Start from `before.branches`, because the rewind has dropped the branches in its range.
     const seqs = union(before.branches ?? [], displaced);
-    tx.addWithHeader({ header: withBranches(tx.target().header, seqs) });
+    tx.storeHeader(withBranches(tx.target().header, seqs));
   }
   if (tx.header?.branches === undefined || turn.copies.length === 0) return;
   // Only copies up to the model's last message count as returned. A copied question after it gets a
@@ -28,7 +28,7 @@ export function moveBranches(tx: Transaction, turn: TurnChanges, before: Context
   const end = historyEnd(tx, firstSeq);
   const returned = turn.copies.filter(({ index }) => firstSeq + index < end);
   const originals = [...new Set(returned.map(({ seq }) => seq))].toSorted((a, b) => a - b);
-  tx.addWithHeader({ header: withoutBranches(tx.header, rangesOf(originals)) });
+  tx.storeHeader(withoutBranches(tx.header, rangesOf(originals)));
 }
 
 /**
@@ -41,7 +41,7 @@ export function keepReturned(tx: Transaction, fromSeq: number): void {
   const originals = copiesOf(tx.rows, tx.context, history);
   if (originals.length === 0) return;
   const others = minus(history, copiesOf(tx.rows, tx.context, originals));
-  tx.addWithHeader({ header: withBranches(tx.header, minus(history, others)) });
+  tx.storeHeader(withBranches(tx.header, minus(history, others)));
 }
 
 function currentBefore({ stored, context }: Transaction, from: number, end: number): SeqRanges {

@@ -4,14 +4,16 @@ import type { Cost, Usage, UsageSample } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { withRules, type ContextHeader } from '../records/context-record.ts';
 import { hourTokensOf, isOfPrompt } from '../records/calls/model-calls.ts';
-import { callerOf } from '../records/people/callers.ts';
-import { isKnownCall, withCall } from '../window/costs.ts';
+import { callerIn, callerOf } from '../records/people/callers.ts';
+import { isKnownCall, storedCall } from '../window/costs.ts';
 import { projectView } from '../window/fit-window.ts';
-import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import { refuse, windowEvent } from '../records/outcome.ts';
+import type { Reply, Target } from '../records/outcome.ts';
 import { hasServedCalls } from '../window/served-calls.ts';
 import { revisionWrite, windowAt } from '../records/window-history.ts';
 import type { WindowView } from '../records/window-history.ts';
+import { loneCallWrites } from '../records/calls/ledger.ts';
+import type { ReportStep, Transaction } from './transaction.ts';
 
 /** As the largest token budget. */
 export const USAGE_TOKENS_MAX = 1_000_000_000;
@@ -24,10 +26,25 @@ const PROVING_REPORTS = 3;
 /** A report below this share (1/4) of our count lacks its cached tokens. */
 const SHARE_MIN = 4;
 
-/** `view`: a window that the command around this step has at hand. It serves if it has the report's version. */
-export type ReportStep = CommandOf<'usage' | 'model_call'> & { readonly view?: WindowView | null };
+export function noteCacheMarks(tx: Transaction, { isHour }: CommandOf<'cache_marks'>): Reply {
+  tx.setHeader(withRules(tx.target().header, { hasHourMarks: isHour }));
+  return { ok: true, type: 'cache_marks' };
+}
 
-export function reportUsage(given: Target, command: ReportStep): Outcome {
+export function addToLedger(tx: Transaction, command: CommandOf<'ledger_add'>): Reply {
+  tx.write(loneCallWrites(tx.rows, command));
+  return { ok: true, type: 'ledger_add' };
+}
+
+export function recordCall(tx: Transaction, command: CommandOf<'model_call'>): Reply {
+  const target = tx.target();
+  const { rules, status } = target.header;
+  if (rules === undefined && status !== 'active') return refuse('context_tombstoned');
+  return reportUsage(tx, tx.has('callers') ? { ...command, ...callerIn(target, command.origin) } : command);
+}
+
+export function reportUsage(tx: Transaction, command: ReportStep): Reply {
+  const given = tx.target();
   const { type, inputTokens, outputTokens, cachedTokens, toolTokens, details } = command;
   const billing = details?.billing;
   const isValid = (inputTokens >= 1 || billing !== undefined) && Math.max(inputTokens, outputTokens) <= USAGE_TOKENS_MAX && Math.max(toolTokens, cachedTokens + (details?.cacheWriteTokens ?? 0)) <= inputTokens;
@@ -44,10 +61,23 @@ export function reportUsage(given: Target, command: ReportStep): Outcome {
   if (header.status !== 'active' && !isBillOnly) return refuse('context_tombstoned');
   const view = isBillOnly ? windowAt(rows, context, version, false) : sent;
   if (view === null) return refuse('context_not_found');
-  if ('code' in view) return answer({ ok: false, ...view });
+  if ('code' in view) return { ok: false, ...view };
   if (isBilled && isKnownCall(target, usage)) return answerWith(header, false);
-  const outcome = isBillOnly || !isOfPrompt(usage) ? answerWith(header, false) : calibrate(target, view, withoutBilling(usage));
-  return isBilled ? withCall(outcome, target, { usage: { ...usage, ...callerOf(command) }, view }) : outcome;
+  const calibrated = isBillOnly || !isOfPrompt(usage) ? null : calibrate(target, view, withoutBilling(usage));
+  const next = calibrated ?? header;
+  const isChanged = next.configRevision !== header.configRevision;
+  if (calibrated !== null) tx.setHeader(calibrated);
+  if (isChanged) {
+    tx.write([revisionWrite(context, next, target.config)]);
+    tx.emit(windowEvent(context, next, target.config, needsCompaction(target.config, header.window.tokens, header)));
+  }
+  const stored = isBilled ? storedCall(target, { usage: { ...usage, ...callerOf(command) }, view }) : null;
+  if (stored !== null) {
+    tx.write(stored.writes);
+    tx.setHeader({ ...next, ...stored.marks });
+    if (stored.call !== undefined) tx.setCall(stored.call);
+  }
+  return answerWith(next, isChanged);
 }
 
 /** Every write rewrites the header, so its copy of the report stays small. */
@@ -57,7 +87,8 @@ function withoutBilling(usage: Usage): Usage {
   return { ...usage, details };
 }
 
-function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome {
+/** The header after the report; null if it stays. A new cost raises its revision. */
+function calibrate(target: Target, view: WindowView, lastUsage: Usage): ContextHeader | null {
   const { rows, context, header: before, config } = target;
   const { inputTokens, toolTokens } = lastUsage;
   const { window, settings } = view;
@@ -72,21 +103,21 @@ function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome 
     const cost = costAfterRefusal({ counted, charged: inputTokens }, config.tokenBudget, header);
     // The reports before it are of text that was cheaper.
     if (!(isSame && before.lastUsage?.details?.refused === true) && cost.calibration !== header.calibration) return withCost(target, { ...header, reports: [] }, cost);
-    return answerWith(header, false);
+    return null;
   }
   const last = header.reports.at(-1);
   const isRepeated = last?.counted === counted && last.charged === report.charged;
   const isWary = before.rules !== undefined;
   const isBill = isWary && (isSame || !canBeSize(report, settings.tokenBudget) || lastUsage.details?.calibrate === false || hasServedCalls(rows, context, view));
   // A window without counted tokens tells nothing.
-  if (counted === 0 || isBill) return { ...answerWith(header, false), header: isSame ? null : header };
+  if (counted === 0 || isBill) return isSame ? null : header;
   const isAlarming = (sample?: UsageSample): boolean => isWary && sample !== undefined && sample.charged > Math.max(2 * usedTokens(sample.counted, header), config.tokenBudget * config.triggerRatio);
   // The report before has waited for this one, and was not confirmed.
   const earlier = isAlarming(last) && !isAlarming(report) ? header.reports.slice(0, -1) : header.reports;
   const reports = isRepeated ? header.reports : [...earlier.slice(1 - REPORTS_MAX), report];
   const agrees = last !== undefined && hasSameRatio(last, report);
   // One report alone does not cut the window: it waits for the next one.
-  if (isAlarming(report) && !isAlarming(last) && !agrees) return { ...answerWith(header, false), header: { ...header, reports } };
+  if (isAlarming(report) && !isAlarming(last) && !agrees) return { ...header, reports };
   const isProven = isWary && (agrees || reports.length >= PROVING_REPORTS);
   const factorMax = isProven ? CALIBRATION_MAX : Math.max(CALIBRATION_UNPROVEN_MAX, header.calibration);
   // Two misses in a row: the text has changed, as from English to Bengali. Windows of other sizes may come too late.
@@ -94,7 +125,7 @@ function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome 
   const learned = learnCost(reports, header.calibration, { factorMax, isDrifting });
   const cost: Cost = { calibration: learned.calibration, fixedTokens: learned.fixedTokens + toolTokens };
   if (isNear(cost.calibration, header.calibration) && isNear(usedTokens(counted, cost), usedTokens(counted, header))) {
-    return { ...answerWith(header, false), header: isRepeated && isSame ? null : { ...header, reports } };
+    return isRepeated && isSame ? null : { ...header, reports };
   }
   return withCost(target, { ...header, reports }, cost);
 }
@@ -108,10 +139,8 @@ function likelyRecalled({ window, settings, lastSeq }: WindowView, ofMessages: n
   return Math.floor((Math.min(unexplained, recallTokens(policy, tokenBudget)) * CALIBRATION_ONE) / calibration);
 }
 
-function withCost({ context, config, stampMs }: Target, header: ContextHeader, cost: Cost): Outcome {
-  const next: ContextHeader = { ...header, ...cost, configRevision: header.configRevision + 1, updatedAt: stampMs };
-  const event = windowEvent(context, next, config, needsCompaction(config, header.window.tokens, header));
-  return { ...answerWith(next, true), events: [event], writes: [revisionWrite(context, next, config)], header: next };
+function withCost({ stampMs }: Target, header: ContextHeader, cost: Cost): ContextHeader {
+  return { ...header, ...cost, configRevision: header.configRevision + 1, updatedAt: stampMs };
 }
 
 /** Whether some tokenizer and some tool definitions could make the window this large. */
@@ -125,8 +154,8 @@ function hasSameRatio(a: UsageSample, b: UsageSample): boolean {
   return 3 * Math.abs(x - y) <= Math.max(x, y);
 }
 
-function answerWith({ calibration, fixedTokens }: Cost, changed: boolean): Outcome {
-  return answer({ ok: true, type: 'usage', calibration, fixedTokens, changed });
+function answerWith({ calibration, fixedTokens }: Cost, changed: boolean): Reply {
+  return { ok: true, type: 'usage', calibration, fixedTokens, changed };
 }
 
 function isNear(value: number, present: number): boolean {

@@ -1,9 +1,9 @@
 /** A context with `ttl_seconds` expires that long after its last write. `expire` then purges it. */
 import { writtenAt, type ContextConfig, type ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
-import { answer, type Outcome } from '../records/outcome.ts';
-import type { Rows } from '../records/tables.ts';
-import { erase, type Proposal } from './purge.ts';
+import type { Reply } from '../records/outcome.ts';
+import { erase } from './purge.ts';
+import type { Transaction } from './transaction.ts';
 
 /** An unfinished fork or restore expires this long after its last copied messages. */
 const COPYING_MS_MAX = 3_600_000;
@@ -17,16 +17,11 @@ export function expiresAt(header: ContextHeader, config: ContextConfig | null): 
     : writtenAt(header) + config.ttlSeconds * 1000;
 }
 
-export function expire(
-  rows: Rows,
-  context: string,
-  header: ContextHeader | undefined,
-  proposal: Proposal,
-): Outcome {
-  const { stampMs } = proposal;
-  const isDue = header !== undefined && stampMs >= expiresAt(header, rows.config(context) ?? null);
+export function expire(tx: Transaction): Reply {
+  const { rows, context, header, writeMs } = tx;
+  const isDue = header !== undefined && writeMs >= expiresAt(header, rows.config(context) ?? null);
   // An open draft counts as a write in progress, so it postpones the expiry.
-  return isDue && !isDrafting(rows, context, stampMs)
-    ? erase(rows, context, header, proposal, { ok: true, type: 'expire', purged: true })
-    : answer({ ok: true, type: 'expire', purged: false });
+  const purged = isDue && !isDrafting(rows, context, writeMs);
+  if (purged) erase(tx, 'expiry');
+  return { ok: true, type: 'expire', purged };
 }

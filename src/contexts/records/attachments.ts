@@ -9,11 +9,8 @@
  */
 import { ASCENDING, BYTES, list, record, row, STRING, UINT } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
-import type { Command, CommandOf } from './commands.ts';
-import { incarnationOf, type ContextHeader } from './context-record.ts';
+import type { Command } from './commands.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
-import { answer, refuse } from './outcome.ts';
-import type { Outcome } from './outcome.ts';
 import type { Rows, Write } from './tables.ts';
 import type { Span } from '../../base/json.ts';
 
@@ -76,32 +73,12 @@ export function isReadable(attachment: Attachment | null): attachment is Attachm
   return attachment !== null && isWhole(attachment) && attachment.seqs.length + attachment.versions.length > 0;
 }
 
-/** Adds a piece, unless it is there or an earlier one is missing; answers which piece is next. */
-export function attach(rows: Rows, header: ContextHeader, stampMs: number, command: CommandOf<'attach'>): Outcome {
-  const { context, sha, bytes, piece, content } = command;
-  const isValid = SHA.test(sha) && bytes > 0 && bytes <= ATTACHMENT_BYTES_MAX && content.length === Math.min(PIECE_BYTES, bytes - piece * PIECE_BYTES);
-  if (!isValid) return refuse('invalid_command');
-  // Another attempt may have stored the write since, and the erasure may have been of this file.
-  if ((command.erasedVersion ?? header.erasedVersion) !== header.erasedVersion) return answer({ ok: false, code: 'attachment_missing', incarnation: incarnationOf(header), erasedVersion: header.erasedVersion });
-  const stored = readAttachment(rows, context, sha);
-  const pieceCount = stored?.pieceCount ?? 0;
-  if (piece !== pieceCount || (stored !== null && isWhole(stored))) return attachAnswer(stored, pieceCount);
-  const isBegun = stored !== null && stored.bytes > 0;
-  const next = { start: isBegun ? stored.start : content.slice(0, INLINE_BYTES), bytes, pieceCount: piece + 1, seqs: stored?.seqs ?? [], versions: stored?.versions ?? [] };
-  const writes: Write[] = [
-    { table: 'attachmentPiece', context, key: pieceKey(sha, piece), value: content },
-    { table: 'attachment', context, key: sha, value: encode(next) },
-  ];
-  if (stored === null) writes.push(...addWaiting(rows, context, sha, stampMs));
-  return { ...attachAnswer(next, piece + 1), writes, header: header.mayHaveAttachments ? null : { ...header, mayHaveAttachments: true } };
-}
-
-function attachAnswer(attachment: Attachment | null, next: number): Outcome {
-  return answer({ ok: true, type: 'attach', next, isWhole: attachment !== null && isWhole(attachment) });
+export function attachmentWrite(context: string, sha: string, attachment: Attachment): Write {
+  return { table: 'attachment', context, key: sha, value: encode(attachment) };
 }
 
 /** Lists an attachment that waits for its message, and deletes those that have waited too long. */
-function addWaiting(rows: Rows, context: string, sha: string, stampMs: number): Write[] {
+export function addWaiting(rows: Rows, context: string, sha: string, stampMs: number): Write[] {
   // An erasure may have deleted an attachment that is still listed.
   const waiting = waitingOf(rows, context).filter((each) => each.sha !== sha);
   const expired = waiting.filter((each) => each.stampMs + WAITING_MS_MAX < stampMs).slice(0, EXPIRED_MAX).map((each) => each.sha);
@@ -122,12 +99,8 @@ function waitingWrite(context: string, waiting: Waiting): Write {
   return { table: 'attachment', context, key: '', value: waiting.length === 0 ? null : WAITING.encode([...waiting]) };
 }
 
-/** Commands with content of clients. */
-const WITH_MESSAGES: ReadonlySet<Command['type']> = new Set(['append', 'draft_finish', 'edit', 'compact', 'copy']);
-
 /** Writes that tell attachments about the messages in `writes`; null if a message refers to one that is not there. */
 export function referenceWrites(rows: Rows, { type, context }: Command, writes: readonly Write[]): Write[] | null {
-  if (!WITH_MESSAGES.has(type)) return [];
   // The attachments of a copy come after its messages.
   const isCopy = type === 'copy';
   /** New messages and replacements of each attachment, which are added to its row at once: it may list many already. */
@@ -146,7 +119,7 @@ export function referenceWrites(rows: Rows, { type, context }: Command, writes: 
   for (const [sha, { seqs, versions }] of found) {
     const attachment = readAttachment(rows, context, sha) ?? (isCopy ? { start: NO_CONTENT, bytes: 0, pieceCount: 0, seqs: [], versions: [] } : null);
     if (attachment === null || (!isCopy && !isWhole(attachment))) return null;
-    changed.push({ table: 'attachment', context, key: sha, value: encode({ ...attachment, seqs: union(attachment.seqs, seqs), versions: union(attachment.versions, versions) }) });
+    changed.push(attachmentWrite(context, sha, { ...attachment, seqs: union(attachment.seqs, seqs), versions: union(attachment.versions, versions) }));
   }
   const waiting = waitingOf(rows, context);
   const left = waiting.filter(({ sha }) => !found.has(sha));
@@ -176,7 +149,7 @@ export function withoutErased(value: Uint8Array, isErased: ErasureFilter): Uint8
   return seqs.length === attachment.seqs.length && versions.length === attachment.versions.length ? undefined : encode({ ...attachment, seqs, versions });
 }
 
-const SHA = /^[0-9a-f]{64}$/;
+export const SHA = /^[0-9a-f]{64}$/;
 const SHA_LENGTH = 64;
 /** The control character as JSON text. Messages hardly ever have it, and a reference needs a SHA-256 of this context behind it. */
 const ESCAPE = [0x5c, 0x75, 0x30, 0x30, 0x30, 0x31];

@@ -1,6 +1,6 @@
 /**
- * Commands and their encoding, the payload of a log entry. A new command, or a field of one, is added here; apply.ts says what
- * it does. The stamp has a fixed position, so that the leader can set it without encoding the command again.
+ * Commands and their encoding, the payload of a log entry. A new command, or a field of one, is added here; commands/table.ts
+ * says what it does. The stamp has a fixed position, so that the leader can set it without encoding the command again.
  *
  *   byte 0      format
  *   byte 1      command type
@@ -392,9 +392,9 @@ export function decodeCommand(bytes: Uint8Array): Command | null {
 }
 
 /** The start of an encoded command, without decoding its fields. */
-export function commandHead(bytes: Uint8Array): { readonly type: string | undefined; readonly context: string; readonly origin: Origin | undefined } {
+export function commandHead(bytes: Uint8Array): { readonly type: Command['type'] | undefined; readonly context: string; readonly origin: Origin | undefined } {
   const reader = new Reader(bytes, BODY_AT);
-  return { type: TYPES[typeCodeOf(bytes) - 1], context: reader.string(), origin: readOrigin(reader) };
+  return { type: typeOf(bytes), context: reader.string(), origin: readOrigin(reader) };
 }
 
 function readOrigin(reader: Reader): Origin | undefined {

@@ -40,7 +40,7 @@ const BASE_DRAFT = record({
 const CALL_DRAFT = withOptional(BASE_DRAFT, 'call', USAGE);
 const ASKED = record({ version: UINT, lastSeq: UINT });
 export interface Asked extends ValueOf<typeof ASKED> {}
-/** `asked`: the log that ends with the draft's question (commands/withdrawn-questions.ts). Needs ROOM_FORMAT. */
+/** `asked`: the log that ends with the draft's question (commands/consequences/withdrawn-questions.ts). Needs ROOM_FORMAT. */
 const ASKED_DRAFT = withOptional(CALL_DRAFT, 'asked', ASKED, 1);
 /** `hasAuthor`: the request that opened it named a person. Needs TURN_FORMAT. */
 const DRAFT = withOptional(ASKED_DRAFT, 'hasAuthor', BOOL, 2);

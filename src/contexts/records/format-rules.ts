@@ -78,7 +78,7 @@ const FIRST_FORMAT = {
   purgedFamily: POSITION_FORMAT,
   /** A cold context is tombstoned without fetching its image from the archive. */
   coldDelete: POSITION_FORMAT,
-  /** The header has the Raft index of its last change (commands/feed-events.ts). */
+  /** The header has the Raft index of its last change (commands/consequences/feed-events.ts). */
   changeIndex: POSITION_FORMAT,
   /** A restored header keeps the order of its tasks and its other fields of this format. */
   restoredTaskOrder: POSITION_FORMAT,
@@ -95,7 +95,7 @@ const FIRST_FORMAT = {
   departures: ROOM_FORMAT,
   /** The record of a call tells who made it (people/callers.ts). */
   callers: ROOM_FORMAT,
-  /** A draft ends when the question that it answers changes (commands/withdrawn-questions.ts). */
+  /** A draft ends when the question that it answers changes (commands/consequences/withdrawn-questions.ts). */
   withdrawnQuestions: ROOM_FORMAT,
   /** Changed settings cause a refill only if they give the window more space (window/refill.ts). */
   refillOnlyWithRoom: ROOM_FORMAT,
@@ -140,6 +140,11 @@ const FIRST_FORMAT = {
 
   /** Leaders keep to the fences that they have proposed, so an erasure needs only the final one. */
   singleFence: CHOICE_FORMAT,
+  /**
+   * The `put` within a model call follows the call's format. Before, it followed CALL_FORMAT, and so
+   * did not record that the default budget was chosen (commands/put.ts).
+   */
+  settingsOfCalls: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;
@@ -151,4 +156,12 @@ export function hasRule(format: number, rule: Rule): boolean {
 
 export function firstFormatOf(rule: Rule): number {
   return FIRST_FORMAT[rule];
+}
+
+/**
+ * The format of a step of another command (commands/transaction.ts). Steps began with CALL_FORMAT.
+ * A delayed command of an older format may still end a model call, and its steps need those rules.
+ */
+export function stepFormat(format: number): number {
+  return Math.max(format, CALL_FORMAT);
 }

@@ -40,10 +40,11 @@ export function findAnswer(target: Target, key: string): KeyedAnswer | null {
   return found === null || found.position < keyedOldest || isExpired(target, found, keyedNewest) ? null : found;
 }
 
-/** Writes the answer under its key and deletes a few expired ones; returns the new bounds of the ring. */
-export function rememberAnswer(target: Target, key: string, given: Omit<KeyedAnswer, 'position' | 'stampMs'>, writes: Write[]): { keyedNewest: number; keyedOldest: number } {
+/** The writes that store the answer under its key and delete a few expired ones, and the new bounds of the ring. */
+export function rememberAnswer(target: Target, key: string, given: Omit<KeyedAnswer, 'position' | 'stampMs'>): { writes: Write[]; ring: { keyedNewest: number; keyedOldest: number } } {
   const { rows, context, stampMs, header } = target;
   const position = header.keyedNewest + 1;
+  const writes: Write[] = [];
   writes.push({ table: 'keyed', context, key, value: encodeKeyed({ ...given, position, stampMs }) });
   writes.push({ table: 'keyedRing', context, key: position, value: encodeRing({ stampMs, key }) });
   let oldest = header.keyedOldest;
@@ -56,7 +57,7 @@ export function rememberAnswer(target: Target, key: string, given: Omit<KeyedAns
     const newest = storedAnswer(target, entry.key)?.position;
     if (newest === oldest) writes.push({ table: 'keyed', context, key: entry.key, value: null });
   }
-  return { keyedNewest: position, keyedOldest: oldest };
+  return { writes, ring: { keyedNewest: position, keyedOldest: oldest } };
 }
 
 function isExpired({ stampMs }: Target, entry: { readonly position: number; readonly stampMs: number }, newest: number): boolean {

@@ -1,5 +1,6 @@
 /** Results of a command: the reply, events for subscribers, and rows to write. */
 import { needsCompaction, usedTokens } from './budget.ts';
+import type { Command } from './commands.ts';
 import type { ContextConfig, ContextHeader, ForkedFrom } from './context-record.ts';
 import type { RoleKind } from './message.ts';
 import type { ModelCall } from './calls/model-calls.ts';
@@ -8,19 +9,24 @@ import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 /** Refusals without further fields. */
-type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'write_fenced' | 'context_lost';
+type RefusalCode = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'write_fenced' | 'context_lost';
 
 /** Why a draft ended. `stopped`: without messages, after somebody asked for the end or withdrew its question. */
 export type DraftEnd = 'finished' | 'deleted' | 'expired' | 'stopped';
 
 /** The answer to a command. Plain JSON: it travels between nodes. */
 export type Reply =
+  /** Any command whose reply has no further fields may name its own type. */
+  | { readonly ok: true; readonly type: Exclude<Command['type'], DetailedReply['type']> | 'retention' | 'loss' }
+  | DetailedReply
+  | Refusal;
+
+type DetailedReply =
   | { readonly ok: true; readonly type: 'put'; readonly created: boolean }
   | { readonly ok: true; readonly type: 'append'; readonly firstSeq: number; readonly firstVersion: number; readonly tokens: readonly number[]; readonly replayed: boolean; /** Present where they do not all follow firstSeq. */ readonly seqs?: readonly number[]; readonly versions?: readonly number[] }
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'retention' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'loss' | 'ledger_add' | 'fence' | 'repeat_history' }
   | { readonly ok: true; readonly type: 'purge_owned'; /** `whole`: it was purged. */ readonly share: Share }
   | { readonly ok: true; readonly type: 'erase_author'; /** This command has removed her id. */ readonly isDone: boolean }
   | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
@@ -34,8 +40,10 @@ export type Reply =
   | { readonly ok: true; readonly type: 'draft_end'; /** More rows are due to be deleted: repeat the command. */ readonly isLeft: boolean }
   | { readonly ok: true; readonly type: 'attach'; /** Number of the piece to send next. */ readonly next: number; readonly isWhole: boolean }
   | { readonly ok: true; readonly type: 'call_begin'; readonly version: number; readonly lastSeq: number; /** Of the window, as counted and as the provider would. */ readonly countedTokens: number; readonly usedTokens: number; /** The window has every current message, unchanged and within the budget. */ readonly isWindowWhole: boolean }
-  | { readonly ok: true; readonly type: 'cooling'; /** Of the context now; 0 if it is hot, or the command is outdated. */ readonly image: number; readonly pagesBack: number }
-  | { readonly ok: false; readonly code: Refusal }
+  | { readonly ok: true; readonly type: 'cooling'; /** Of the context now; 0 if it is hot, or the command is outdated. */ readonly image: number; readonly pagesBack: number };
+
+export type Refusal =
+  | { readonly ok: false; readonly code: RefusalCode }
   /** An unfinished fork or restore holds the id. */
   | { readonly ok: false; readonly code: 'context_not_found'; readonly isTaken: true }
   /** The context is cold: bring its pages back with `thaw`, and repeat the command. */
@@ -95,6 +103,8 @@ export interface Outcome {
   readonly headers?: ReadonlyMap<string, ContextHeader>;
   /** The model call that the command stored, for caches. */
   readonly call?: ModelCall;
+  /** The change feed reports the command. */
+  readonly isReported?: true;
 }
 
 /** The context that a command changes. */
@@ -107,8 +117,6 @@ export interface Target {
   readonly stampMs: number;
   /** Of the encoded command. */
   readonly format: number;
-  /** Of the command that the step belongs to. The steps of a model call keep CALL_FORMAT as their `format`. */
-  readonly commandFormat?: number;
 }
 
 /** Announces the stored window of `header`; `wasDue`: whether compaction was due before the change. */
@@ -119,11 +127,6 @@ export function windowEvent(context: string, header: ContextHeader, config: Cont
   return due && !wasDue ? { ...event, compactionTriggered: { tokenBudget: config.tokenBudget } } : event;
 }
 
-/** A reply without effects. */
-export function answer(reply: Reply): Outcome {
-  return { reply, events: [], writes: [], header: null, config: null };
-}
-
-export function refuse(code: Refusal): Outcome {
-  return answer({ ok: false, code });
+export function refuse(code: RefusalCode): Refusal {
+  return { ok: false, code };
 }

@@ -102,7 +102,7 @@ export interface Rows {
   header(context: string): ContextHeader | undefined;
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined;
   /** Cached heads of the context's messages, for a cut of its window. */
-  heads?(context: string): MessageHeads;
+  heads?(context: string): MessageHeads | undefined;
   /** Cached index of the client's message ids. */
   ids?(context: string): IdIndex | undefined;
 }

@@ -18,7 +18,8 @@ import {
   tokensOf,
 } from '../records/calls/model-calls.ts';
 import type { CallCost, CostSum, ModelCall } from '../records/calls/model-calls.ts';
-import type { Outcome, Target } from '../records/outcome.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import type { Target } from '../records/outcome.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { Cuts, type WindowView } from '../records/window-history.ts';
 
@@ -44,16 +45,23 @@ function hasTimes(usage: Usage): boolean {
   return (resultOf(usage)?.durationMs ?? -1) >= 0;
 }
 
-/** Adds the rows of a call to the outcome of its report. `view`: the window that was sent. */
-export function withCall(
-  outcome: Outcome,
+interface StoredCall {
+  readonly writes: readonly Write[];
+  /** The fields of the header that change. */
+  readonly marks: Pick<ContextHeader, 'costKeys' | 'callMarks'>;
+  /** Absent if the report corrects a stored call. */
+  readonly call?: ModelCall;
+}
+
+/** The rows that store a reported call; null if it is too late. `view`: the window that was sent. */
+export function storedCall(
   target: Target,
   { usage, view }: { readonly usage: Usage; readonly view: WindowView },
-): Outcome {
+): StoredCall | null {
   const { rows, context, header } = target;
   const stored = new CostRows(rows, context);
   const place = usage.version < header.clearedVersion ? null : placeOf(stored, usage);
-  if (place === null) return outcome;
+  if (place === null) return null;
   const { previous, replaced, later } = place;
   const call =
     replaced === undefined
@@ -85,12 +93,7 @@ export function withCall(
   }
   const watermarks = watermarksAfter(target, { key, isCorrection: replaced !== undefined });
   const costKeys = { from: stored.sumsKey, end };
-  return {
-    ...outcome,
-    ...(replaced === undefined && { call }),
-    writes: [...outcome.writes, ...writes],
-    header: { ...(outcome.header ?? header), costKeys, ...watermarks },
-  };
+  return { writes, marks: { costKeys, ...watermarks }, ...(replaced === undefined && { call }) };
 }
 
 /** The header's `callMarks` after a report at `key`. Contexts have none before FLOOR_FORMAT. */

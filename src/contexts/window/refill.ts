@@ -30,7 +30,7 @@ import {
   within,
   type SeqRanges,
 } from '../../base/seq-ranges.ts';
-import type { RowKey, Rows, Write } from '../records/tables.ts';
+import type { RowKey, Rows } from '../records/tables.ts';
 import { callsIn, isOrphan } from '../records/tool-calls.ts';
 import {
   Cuts,
@@ -39,7 +39,7 @@ import {
   type CutKind,
   type CutRecord,
 } from '../records/window-history.ts';
-import { readWindow, RowSource, withWrites, type WindowItem } from './window-items.ts';
+import { readWindow, RowSource, type WindowItem } from './window-items.ts';
 import {
   inWindow,
   logRanges,
@@ -73,9 +73,8 @@ export function isByPolicy(kind: CutKind): boolean {
 
 /** False if the new settings only lower limits: such a change must not read the archive. */
 export function mayLeaveRoom(
-  { header, config: before }: Target,
+  { header, config: before, format }: Target,
   next: ContextConfig,
-  format: number,
 ): boolean {
   const limitsOf = (config: ContextConfig): number[] => {
     const { tokens, count } = cutTarget(config, header);
@@ -124,12 +123,12 @@ export function firstRules(rows: Rows, context: string, header: ContextHeader): 
 
 /**
  * Computes a refill during an append. `input`: the input of the append's ordinary cut. `plain`: the
- * window after that cut. `writes`: the rows that the append has written so far.
+ * window after that cut. `written`: the rows with the append's messages.
  */
 export function refill(
   target: Target,
   input: Omit<CutInput, 'source'>,
-  { plain, writes }: { readonly plain: WindowState; readonly writes: readonly Write[] },
+  { plain, written }: { readonly plain: WindowState; readonly written: Rows },
 ): Refill {
   const { rows, context, header, stampMs } = target;
   const { window: grown, lastSeq, leadingSeq } = input;
@@ -137,7 +136,7 @@ export function refill(
   const removals = new Removals(rows, context);
   const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
   const base = { ...withWholeParts(grown), ...summary };
-  const after = readingOnce(withWrites(rows, writes));
+  const after = readingOnce(written);
   const first = returningFirst(target, { ...input, source: new RowSource(after, context) });
   const opening = within(
     union(removals.current(1, leadingSeq + 1), first),

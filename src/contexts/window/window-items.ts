@@ -8,7 +8,7 @@ import { decodeMessageHead, decodeMessageRow, rowLinks } from '../records/messag
 import type { Link, MessageRow, Place } from '../records/message.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
 import { forEachSeq, type SeqRanges } from '../../base/seq-ranges.ts';
-import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
+import type { Rows } from '../records/tables.ts';
 import { answersKey, decodeAnswers } from '../records/tool-calls.ts';
 import { liveRanges, replacementPlaces } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
@@ -63,28 +63,6 @@ export class WindowItem {
 }
 
 type RowReader = Pick<Rows, 'get'>;
-
-interface Overlay extends RowReader {
-  /** Adds later writes. A read costs the same after any number of them. */
-  add(writes: readonly Write[]): void;
-}
-
-/** `rows` with the writes of the command at work, which are not stored yet. */
-export function withWrites(rows: RowReader, writes: readonly Write[]): Overlay {
-  const nameOf = (table: Table, key: RowKey): string => `${table} ${key}`;
-  const written = new Map<string, Write['value']>();
-  const add = (later: readonly Write[]): void => {
-    for (const { table, key, value } of later) written.set(nameOf(table, key), value);
-  };
-  add(writes);
-  return {
-    add,
-    get(table, context, key) {
-      const value = written.get(nameOf(table, key));
-      return value === undefined ? rows.get(table, context, key) : (value ?? undefined);
-    },
-  };
-}
 
 export interface RowSourceOptions {
   /** Rows may come without their texts, from this cache. */

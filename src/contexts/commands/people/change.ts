@@ -1,15 +1,15 @@
 /** An applied client command, with helpers that tell who sent it and whose messages it stored. */
 import { asks, type Kind } from '../../../messages/turns.ts';
 import type { Command } from '../../records/commands.ts';
-import { encodeConfig } from '../../records/context-record.ts';
+import { encodeConfig, isVisible } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { kindOfRow, knownKindOf } from '../../records/turns/message-kinds.ts';
 import { decodeMessageRow, namesPeople, type MessageRow } from '../../records/message.ts';
 import { indexWrites } from '../../records/metadata-index.ts';
-import type { Outcome, Target } from '../../records/outcome.ts';
 import { carriedBy, personOf, type Ownership } from '../../records/people/ownership.ts';
 import type { Rows, Table, Write } from '../../records/tables.ts';
+import type { Transaction } from '../transaction.ts';
 
 const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replacement']);
 /**
@@ -18,15 +18,18 @@ const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replac
  */
 const GREETINGS_MAX = 16;
 
-export interface Applied {
+export interface Change {
   readonly command: Command;
-  readonly outcome: Outcome;
   readonly stampMs: number;
   /** The format in which the command was encoded (records/format-rules.ts). */
   readonly format: number;
-}
-
-export interface Change extends Applied {
+  /**
+   * The command's writes. Authors are read from the stored rows and not from events, so that no
+   * handler can store a person's words without her erasure finding them.
+   */
+  readonly writes: readonly Write[];
+  /** Null unless the command has changed the settings. */
+  readonly newConfig: ContextConfig | null;
   /** The rows before the command. */
   readonly stored: Rows;
   /** Absent for a new context. */
@@ -39,36 +42,19 @@ export interface Change extends Applied {
 }
 
 /**
- * The stored rows with `writes` applied on top. `withWrites` cannot be used here: it matches rows
- * by table and key only, and the rows of different index terms differ only in their `context`.
- */
-export function after(stored: Rows, writes: readonly Write[]): Pick<Rows, 'get'> {
-  return {
-    get(table, context, key) {
-      const last = writes.findLast(
-        (w) => w.table === table && w.context === context && w.key === key,
-      );
-      return last === undefined ? stored.get(table, context, key) : (last.value ?? undefined);
-    },
-  };
-}
-
-/**
  * Stores a new ownership in the settings and updates the index. `configRevision` is not raised,
  * because no client has changed the settings.
  */
-export function ownershipChange(
-  rows: Pick<Rows, 'get'>,
-  { context, config: before }: Pick<Target, 'context' | 'config'>,
-  ownership: Ownership,
-): { config: ContextConfig; writes: Write[] } {
+export function storeOwnership(tx: Transaction, before: ContextConfig, ownership: Ownership): void {
+  const { rows, context } = tx;
   const config = { ...before, ownership };
-  const write = { table: 'config', context, key: '', value: encodeConfig(config) } as const;
-  return { config, writes: [write, ...indexWrites(rows, context, before, config)] };
+  tx.write([{ table: 'config', context, key: '', value: encodeConfig(config) }]);
+  tx.write(indexWrites(rows, context, before, config));
+  if (isVisible(tx.header)) tx.setConfig(config);
 }
 
 /** The person on whose behalf the command was sent; '' if the request named nobody. */
-export function senderOf({ command }: Applied): string {
+export function senderOf({ command }: Change): string {
   return command.origin?.person ?? '';
 }
 
@@ -77,16 +63,16 @@ export function isAuthored(write: Write): boolean {
 }
 
 /** The messages that the command has added to the end of the log. */
-export function addedRows({ outcome, headerBefore }: Change): MessageRow[] {
+export function addedRows({ writes, headerBefore }: Change): MessageRow[] {
   const lastSeq = headerBefore?.lastSeq ?? 0;
-  return outcome.writes.flatMap(({ table, key, value }) => {
+  return writes.flatMap(({ table, key, value }) => {
     const isAdded = table === 'message' && Number(key) > lastSeq;
     return (isAdded && decodeMessageRow(value ?? undefined)) || [];
   });
 }
 
 /** The kind of a message under the command's format. Older formats treat a remark as a question. */
-export function kindIn({ format }: Applied, row: MessageRow): Kind {
+export function kindIn({ format }: Change, row: MessageRow): Kind {
   const kind = kindOfRow(row);
   return kind === 'remark' && !hasRule(format, 'remarks') ? 'question' : kind;
 }
@@ -113,7 +99,7 @@ export function hadQuestion(change: Change): boolean {
 /** The authors and carried askers of the messages that the command has stored, in their order. */
 export function writersOf(change: Change, ownership: Ownership): string[] {
   const writers = new Set<string>();
-  for (const write of change.outcome.writes) {
+  for (const write of change.writes) {
     const row = isAuthored(write) ? decodeMessageRow(write.value ?? undefined) : null;
     if (row === null) continue;
     if (row.author !== '') writers.add(personOf(row, ownership));

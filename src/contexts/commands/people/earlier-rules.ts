@@ -32,9 +32,9 @@ export function firstSpeakerAfter(
  * The gateway writes a call's user into metadata that has no `user_id`. That user becomes the owner
  * as the first speaker, if the context can still get an owner.
  */
-function withCaller({ command, outcome, configBefore }: Change, ownership: Ownership): Ownership {
-  if (command.type !== 'call_begin' || outcome.config === null) return ownership;
-  const { user } = namesIn(outcome.config.metadataText);
+function withCaller({ command, newConfig, configBefore }: Change, ownership: Ownership): Ownership {
+  if (command.type !== 'call_begin' || newConfig === null) return ownership;
+  const { user } = namesIn(newConfig.metadataText);
   const isAdded = user !== '' && user !== (configBefore && namesIn(configBefore.metadataText).user);
   return isAdded && mayGetOwner(ownership) ? ownedBy(ownership, user, 'first') : ownership;
 }
@@ -56,8 +56,8 @@ function withFirst(change: Change, ownership: Ownership, writer: string | undefi
 }
 
 /** Whether the first question that the command stores has no author, as that of an import may. */
-function opensWithoutName({ outcome }: Change): boolean {
-  for (const { table, value } of outcome.writes) {
+function opensWithoutName({ writes }: Change): boolean {
+  for (const { table, value } of writes) {
     const row = table === 'message' ? decodeMessageRow(value ?? undefined) : null;
     if (row?.beginsTurn === true) return row.author === '';
   }

@@ -16,25 +16,24 @@ import { isVisible } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import type { ContextHeader } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
-import { erasedSeqs, erasuresOf } from '../../records/erasures.ts';
-import { personHash } from '../../records/people/erasure-fences.ts';
+import { erasedSeqs, erasuresOf, pendingKeeps } from '../../records/erasures.ts';
+import { fenceWrites, personHash } from '../../records/people/erasure-fences.ts';
 import { leavesTraces, leftoversWrites } from '../../records/people/leftovers.ts';
-import { answer, refuse, windowEvent, type Outcome, type Reply } from '../../records/outcome.ts';
+import { refuse, windowEvent, type Refusal, type Reply } from '../../records/outcome.ts';
 import type { Target } from '../../records/outcome.ts';
 import { namesIn, ownedBy, ownershipOf, USER_FIELD } from '../../records/people/ownership.ts';
 import { isIdleBefore } from '../../records/retention.ts';
-import { listing, type Rows } from '../../records/tables.ts';
+import { listing } from '../../records/tables.ts';
 import { tenantOf } from '../../records/tenants.ts';
 import { encodeCut, versionOfSeq } from '../../records/window-history.ts';
 import { authoredPage } from '../../window/authored.ts';
-import { afterStep } from '../edit-messages.ts';
 import { canErase, eraseRange } from '../erase-messages.ts';
 import { eraseReplacements } from '../erase-replacements.ts';
-import { indexedConfig, purge, type Proposal } from '../purge.ts';
-import { skipUsed } from '../skip-versions.ts';
+import { indexedConfig, purge } from '../purge.ts';
+import { skipVersions } from '../skip-versions.ts';
 import { statusCut } from '../tombstone.ts';
 import type { Transaction } from '../transaction.ts';
-import { ownershipChange } from './change.ts';
+import { storeOwnership } from './change.ts';
 import { namelessDraftsOf } from './unfinished-answers.ts';
 
 /**
@@ -45,11 +44,16 @@ export const ERASED_AT_ONCE = 16;
 
 type Step = CommandOf<'erase_author'>;
 
-export function purgeOwned(
-  rows: Rows,
-  { context, person, updatedBefore, hasPosts }: CommandOf<'purge_owned'>,
-  { header, ...proposal }: Proposal & { readonly header: ContextHeader },
-): Outcome {
+export function setFence(tx: Transaction, command: CommandOf<'fence'>): Reply {
+  const writes = fenceWrites(tx.rows, tx.stampMs, command);
+  if (writes === null) return refuse('invalid_command');
+  tx.write(writes);
+  return { ok: true, type: 'fence' };
+}
+
+export function purgeOwned(tx: Transaction, command: CommandOf<'purge_owned'>): Reply {
+  const { person, updatedBefore, hasPosts } = command;
+  const { rows, context, header } = tx.existing();
   const config = indexedConfig(rows, context);
   const found = shareOf(rows, { context, config }, person);
   const isSpared =
@@ -59,15 +63,15 @@ export function purgeOwned(
   const isWhole = found === 'whole' || (found === 'part' && !isVisible(header));
   const share = isSpared ? 'none' : isWhole ? 'whole' : found;
   const reply = { ok: true, type: 'purge_owned', share } as const;
-  if (share !== 'whole' || config === null) return answer(reply);
+  if (share !== 'whole' || config === null) return reply;
   const needsReading =
-    hasRule(proposal.format, 'roomOwners') &&
-    ownershipOf(config).basis === 'first' &&
-    isReadable(header);
-  if (!needsReading || hasPosts === false)
-    return { ...purge(rows, context, header, proposal), reply };
-  const inPart = answer({ ...reply, share: 'part' });
-  return hasPosts ? { ...inPart, ...asShared(rows, { context, header, config }) } : inPart;
+    tx.has('roomOwners') && ownershipOf(config).basis === 'first' && isReadable(header);
+  if (!needsReading || hasPosts === false) {
+    purge(tx);
+    return reply;
+  }
+  if (hasPosts) makeShared(tx);
+  return { ...reply, share: 'part' };
 }
 
 function isReadable(header: ContextHeader): boolean {
@@ -77,40 +81,38 @@ function isReadable(header: ContextHeader): boolean {
 /**
  * Turns a context that its first speaker owned into a shared one, with that person as an author.
  */
-function asShared(
-  rows: Rows,
-  { context, header, config }: Pick<Target, 'context' | 'header' | 'config'>,
-): Pick<Outcome, 'writes' | 'header' | 'config'> {
+function makeShared(tx: Transaction): void {
+  const { rows, context, header, config } = tx.target();
   const before = ownershipOf(config);
   const shared = { ...ownedBy(before, '', before.basis), hasAuthors: true };
   const { open: drafts } = listDrafts(rows, context);
   const author = { firstVersion: 1, lastVersion: header.version, drafts };
-  const changed = ownershipChange(rows, { context, config }, shared);
-  const noted = authorWrites(rows, { context, person: before.owner }, author);
-  return { header, config: changed.config, writes: [...changed.writes, ...noted] };
+  storeOwnership(tx, config, shared);
+  tx.write(authorWrites(rows, { context, person: before.owner }, author));
+  tx.setHeader(header);
 }
 
 /** Applies one step of erasing a person's messages from a context that the person does not own. */
-export function eraseAuthor(tx: Transaction, command: Step, format: number): Outcome {
+export function eraseAuthor(tx: Transaction, command: Step): Reply {
   const { context, header: before } = tx;
   const { person, readVersion, isLast } = command;
   if (command.seqs.length > ERASED_AT_ONCE) return refuse('invalid_command');
   const config = tx.rows.config(context) ?? null;
   // The ownership may have changed since the proposer looked up the person's messages.
   if (!isVisible(before) || shareOf(tx.rows, { context, config }, person) !== 'part')
-    return answer(progress(false));
+    return progress(false);
   if (before.status === 'tombstoned') tx.run({ type: 'undelete', context });
 
   // New answers and open drafts are attributed to the person through the person's questions, so
   // look them up before this step erases those questions.
-  const takesUnread = hasRule(format, 'erasureOfUnread');
+  const takesUnread = tx.has('erasureOfUnread');
   const step = takesUnread ? withUnreadMessages(tx.target(), command) : command;
-  if (hasRule(format, 'draftsOfAllAskers')) endDrafts(tx, namelessDraftsOf(tx.target(), person));
+  if (tx.has('draftsOfAllAskers')) endDrafts(tx, namelessDraftsOf(tx.target(), person));
 
   for (const seq of step.seqs) {
-    if (isErasedAlready(tx, seq, format)) continue;
+    if (isErasedAlready(tx, seq)) continue;
     const reply = tx.run({ type: 'edit', context, ...removalOf(seq), erase: true });
-    if (!reply.ok) return answer(asOf(before, reply));
+    if (!reply.ok) return asOf(before, reply);
   }
   const isDone = isLast && (readAuthor(tx.rows, context, person)?.lastVersion ?? 0) <= readVersion;
   if (isDone && !canErase(tx.target())) return refuse('erasures_pending');
@@ -119,9 +121,8 @@ export function eraseAuthor(tx: Transaction, command: Step, format: number): Out
   if (before.status === 'tombstoned') tx.run({ type: 'tombstone', context });
   // Keep `updatedAt`. An erasure that filters by age must still match the context when it is
   // resumed, and erasing a person must not postpone the context's expiry.
-  if (tx.writeCount > 0)
-    tx.addWithHeader({ header: { ...tx.target().header, updatedAt: before.updatedAt } });
-  return tx.outcome(progress(isDone));
+  if (tx.writes.length > 0) tx.storeHeader({ ...tx.target().header, updatedAt: before.updatedAt });
+  return progress(isDone);
 }
 
 /**
@@ -145,13 +146,9 @@ function withUnreadMessages({ rows, context, header, config }: Target, step: Ste
  * Whether the message is already erased together with its author. A question that a moderator has
  * erased still has its author's id (skeletons.ts), so it must be erased again.
  */
-function isErasedAlready({ rows, stored, context }: Transaction, seq: number, format: number) {
+function isErasedAlready({ rows, context, format }: Transaction, seq: number): boolean {
   if (!hasRule(format, 'skeletons')) return holds(erasedSeqs(rows, context), seq);
-  const earlierCount = erasuresOf(stored, context).length;
-  return erasuresOf(rows, context).some(({ fromSeq, endSeq, keeps }, index) => {
-    const dropsAuthor = keeps === 'kind' || index >= earlierCount;
-    return dropsAuthor && fromSeq <= seq && seq < endSeq;
-  });
+  return pendingKeeps(erasuresOf(rows, context), seq) === 'kind';
 }
 
 function endDrafts(tx: Transaction, drafts: readonly string[]): void {
@@ -168,14 +165,14 @@ function noteLeftovers(tx: Transaction, step: Step, isDone: boolean): void {
   const { context, person, hasLeftovers } = step;
   if (hasLeftovers === undefined) return;
   const hasTraces = isDone && leavesTraces(tx.target(), readAuthor(tx.rows, context, person));
-  if (hasLeftovers || hasTraces) tx.add({ writes: leftoversWrites(tx.rows, context, person) });
+  if (hasLeftovers || hasTraces) tx.write(leftoversWrites(tx.rows, context, person));
 }
 
 /**
  * Puts the stored header's `erasedVersion` in a `rows_needed` refusal. The refusal discards the
  * transaction's earlier steps, and `restore_messages` ignores rows fetched for any other value.
  */
-function asOf({ erasedVersion }: ContextHeader, refusal: Extract<Reply, { ok: false }>): Reply {
+function asOf({ erasedVersion }: ContextHeader, refusal: Refusal): Reply {
   return refusal.code === 'rows_needed' ? { ...refusal, erasedVersion } : refusal;
 }
 
@@ -193,19 +190,17 @@ function forgetPerson(tx: Transaction, person: string): void {
   const author = readAuthor(tx.rows, context, person);
   const hers = listDrafts(tx.rows, context).open.filter((id) => author?.drafts.includes(id));
   endDrafts(tx, hers);
-  tx.add({ writes: authorRemoval(tx.rows, context, person) });
+  tx.write(authorRemoval(tx.rows, context, person));
   removeUserId(tx, person);
   removeAsker(tx, person);
   takeVersion(tx);
 
-  const target = tx.target();
-  const { lastSeq, version } = target.header;
+  const { lastSeq, version } = tx.target().header;
   const scope = { sinceVersion: version, person: personHash(tenantOf(context), person) };
-  const listed = eraseRange(target, { fromSeq: lastSeq + 1, endSeq: lastSeq + 1 }, scope);
-  tx.addWithHeader(listed);
-  tx.addWithHeader(eraseReplacements(afterStep(target, listed), author?.firstVersion ?? version));
+  eraseRange(tx, { fromSeq: lastSeq + 1, endSeq: lastSeq + 1 }, scope);
+  eraseReplacements(tx, author?.firstVersion ?? version);
   const { header, config } = tx.target();
-  tx.add({ events: [windowEvent(context, header, config, true)] });
+  tx.emit(windowEvent(context, header, config, true));
 }
 
 function removeUserId(tx: Transaction, person: string): void {
@@ -217,10 +212,10 @@ function removeUserId(tx: Transaction, person: string): void {
 }
 
 function removeAsker(tx: Transaction, person: string): void {
-  const target = tx.target();
-  const { ownership } = target.config;
-  if (ownership?.asker !== person) return;
-  tx.add(ownershipChange(tx.rows, target, ownedBy(ownership, '', ownership.basis)));
+  const { config } = tx.target();
+  const { ownership } = config;
+  if (ownership?.asker === person)
+    storeOwnership(tx, config, ownedBy(ownership, '', ownership.basis));
 }
 
 /**
@@ -228,17 +223,11 @@ function removeAsker(tx: Transaction, person: string): void {
  * version, so the new version makes it wait for the settings without the person's id.
  */
 function takeVersion(tx: Transaction): void {
-  const { context, header: before, stampMs } = tx.target();
-  if ((before.skipTo ?? 0) > before.version) {
-    const skipped = skipUsed(before, context, stampMs);
-    tx.add({ header: skipped.header, writes: [skipped.write] });
-  }
-  const { header } = tx.target();
+  skipVersions(tx);
+  const { context, header, stampMs } = tx.target();
   const version = header.version + 1;
   const cutCount = header.cutCount + 1;
   const value = encodeCut(statusCut(header, version, stampMs));
-  tx.addWithHeader({
-    header: { ...header, version, cutCount },
-    writes: [{ table: 'cut', context, key: cutCount, value }, listing('unarchived', context, true)],
-  });
+  tx.write([{ table: 'cut', context, key: cutCount, value }, listing('unarchived', context, true)]);
+  tx.storeHeader({ ...header, version, cutCount });
 }

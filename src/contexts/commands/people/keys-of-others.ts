@@ -20,11 +20,11 @@ interface FirstAnswer {
  * erasure, so it stores no person id. The author of the first message appended under it is used.
  */
 export function isAnothersKey(
-  { rows, context, config, commandFormat = 0 }: Target,
+  { rows, context, config, format }: Target,
   { messages, rewindTo }: CommandOf<'append'>,
   { firstSeq, seqs }: FirstAnswer,
 ): boolean {
-  if (!hasRule(commandFormat, 'keysOfOnePerson')) return false;
+  if (!hasRule(format, 'keysOfOnePerson')) return false;
   // After a rewind or an upsert, the first message may have kept another person as its author, so
   // it does not show who used the key.
   if (rewindTo !== -1 || seqs.length > 0) return false;

@@ -2,44 +2,40 @@
  * Records the people who had a share in a context before a command and have none after it, so that
  * their change feeds can report the loss (records/people/departures.ts).
  */
-import { decodeConfig, isVisible } from '../../records/context-record.ts';
-import { hasRule } from '../../records/format-rules.ts';
-import type { Outcome } from '../../records/outcome.ts';
+import { isVisible } from '../../records/context-record.ts';
+import type { Reply } from '../../records/outcome.ts';
 import { personInKey } from '../../records/people/authors.ts';
 import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
 import { departuresWrite } from '../../records/people/departures.ts';
 import { namesIn, ownershipOf } from '../../records/people/ownership.ts';
-import type { Rows, Write } from '../../records/tables.ts';
+import type { Write } from '../../records/tables.ts';
 import { RETENTION_DONE } from '../retention.ts';
-import { after, type Applied } from './change.ts';
+import { indexedConfig } from '../purge.ts';
+import type { Transaction } from '../transaction.ts';
 
-export function withDepartures(stored: Rows, applied: Applied): Outcome {
-  const { command, outcome, format, stampMs } = applied;
-  const { context } = command;
-  if (!outcome.writes.some(mayEndShare)) return outcome;
+export function noteDepartures(tx: Transaction): void {
+  const { stored, context, stampMs, writes } = tx;
+  if (!writes.some(mayEndShare)) return;
   const header = stored.header(context);
   // The author rows of a purged context are deleted later, by its purge steps. Those record
   // departures only if the purge has set `notesDepartures`.
-  const isNoted = isVisible(header)
-    ? hasRule(format, 'departures')
-    : header?.notesDepartures === true;
-  if (!isNoted) return outcome;
+  const isNoted = isVisible(header) ? tx.has('departures') : header?.notesDepartures === true;
+  if (!isNoted) return;
 
   const before = stored.config(context);
   const named = before ? [ownershipOf(before).owner, namesIn(before.metadataText).user] : [];
-  const authors = outcome.writes.filter(removesAuthor).map(({ key }) => personInKey(key));
-  const rows = after(stored, outcome.writes);
-  const config = decodeConfig(rows.get('config', context, ''));
+  const authors = writes.filter(removesAuthor).map(({ key }) => personInKey(key));
+  const { rows } = tx;
+  const config = indexedConfig(rows, context);
   const departed = [...named, ...authors].filter(
     (person) => person !== '' && shareOf(rows, { context, config }, person) === 'none',
   );
-  if (departed.length === 0) return outcome;
-  const write = departuresWrite(stored, { context, stampMs }, departed);
-  return { ...outcome, writes: [...outcome.writes, write] };
+  if (departed.length > 0) tx.write([departuresWrite(stored, { context, stampMs }, departed)]);
 }
 
-export function forgetDepartures(rows: Rows, context: string, stampMs: number): Outcome {
-  return { ...RETENTION_DONE, writes: [departuresWrite(rows, { context, stampMs }, [])] };
+export function forgetDepartures(tx: Transaction): Reply {
+  tx.write([departuresWrite(tx.rows, tx, [])]);
+  return RETENTION_DONE;
 }
 
 function mayEndShare(write: Write): boolean {

@@ -5,12 +5,12 @@
  */
 import { equalBytes } from '../../../base/codec.ts';
 import { rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
-import { decodeConfig, isVisible } from '../../records/context-record.ts';
-import type { ContextConfig } from '../../records/context-record.ts';
+import { isVisible } from '../../records/context-record.ts';
+import type { CommandOf } from '../../records/commands.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { decodeMessageRow, EDITS_MAX } from '../../records/message.ts';
-import type { Outcome } from '../../records/outcome.ts';
+import type { Reply } from '../../records/outcome.ts';
 import { authorRemoval, authorRowIndexing, authorWrites } from '../../records/people/authors.ts';
 import {
   personInKey,
@@ -21,11 +21,13 @@ import {
 } from '../../records/people/authors.ts';
 import { afterMetadata, mayGetOwner, ownershipOf } from '../../records/people/ownership.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
-import type { Rows, Write } from '../../records/tables.ts';
-import { addedQuestions, after, draftOf, hadQuestion, isAuthored } from './change.ts';
-import { ownershipChange, senderOf, writersOf, type Applied, type Change } from './change.ts';
+import type { Write } from '../../records/tables.ts';
+import { addedQuestions, draftOf, hadQuestion, isAuthored } from './change.ts';
+import { senderOf, storeOwnership, writersOf, type Change } from './change.ts';
 import { firstSpeakerAfter, lastAskerOf } from './earlier-rules.ts';
 import { ownerAfter } from './owner.ts';
+import { indexedConfig } from '../purge.ts';
+import type { Transaction } from '../transaction.ts';
 
 /** The `firstVersion` of a person who has written no message: higher than any real version. */
 const NEVER = Number.MAX_SAFE_INTEGER;
@@ -36,65 +38,62 @@ const NEVER = Number.MAX_SAFE_INTEGER;
  */
 type AuthorKind = 'writer' | 'formerOwner' | 'visitor';
 
-export function withPeople(stored: Rows, applied: Applied): Outcome {
-  const { command, outcome, format } = applied;
+/** Stores the header unchanged, so that `notePeople` follows, if the history is still current. */
+export function repeatHistory(tx: Transaction, { lastSeq }: CommandOf<'repeat_history'>): Reply {
+  const { header } = tx;
+  if (isVisible(header) && header.lastSeq === lastSeq) tx.setHeader(header);
+  return { ok: true, type: 'repeat_history' };
+}
+
+export function notePeople(tx: Transaction): void {
+  const { stored, command, stampMs, format, header, newConfig } = tx;
   const { context, origin, type } = command;
-  if (!outcome.reply.ok || outcome.writes.length === 0) return outcome;
-  if (origin === undefined && type !== 'restore' && outcome.config?.ownership === undefined)
-    return outcome;
+  if (tx.writes.length === 0 || header === undefined) return;
+  if (origin === undefined && type !== 'restore' && newConfig?.ownership === undefined) return;
   // These two commands update the ownership themselves (erase-person.ts).
-  if (hasRule(format, 'roomOwners') && (type === 'purge_owned' || type === 'erase_author'))
-    return outcome;
+  if (tx.has('roomOwners') && (type === 'purge_owned' || type === 'erase_author')) return;
   const headerBefore = stored.header(context);
-  const header = outcome.header ?? headerBefore;
   const configBefore = stored.config(context);
-  const config = outcome.config ?? configBefore ?? hiddenConfig(stored, applied);
-  if (header === undefined || config === null) return outcome;
-  const change = { ...applied, stored, headerBefore, configBefore, header, config };
+  // `Rows.config` hides the settings of an unfinished fork or restore.
+  const config = newConfig ?? configBefore ?? indexedConfig(tx.rows, context);
+  if (config === null) return;
+  const entry = { command, stampMs, format, writes: [...tx.writes], newConfig };
+  const change = { ...entry, stored, headerBefore, configBefore, header, config };
   // A backup contains the ownership, so a restore only has to rebuild the index of authors.
-  if (type === 'restore') return withIndexed(change);
-  return concernsNobody(change) ? outcome : recordOwnerAndAuthors(change);
+  if (type === 'restore') tx.write(indexOfRestored(change));
+  else if (!concernsNobody(change)) recordOwnerAndAuthors(tx, change);
 }
 
 /** Fast path for writes that cannot change the ownership, such as an anonymous append. */
-function concernsNobody({ command, outcome, config, format }: Change): boolean {
+function concernsNobody({ command, writes, newConfig, config, format }: Change): boolean {
   if (command.origin?.person || command.type === 'draft_open') return false;
   const { owner, basis, asker } = config.ownership ?? UNOWNED;
-  if (outcome.config !== null || basis === 'history') return false;
+  if (newConfig !== null || basis === 'history') return false;
   const isAlone = owner !== '' && (basis === 'alone' || basis === 'first');
   if (hasRule(format, 'roomOwners') && (isAlone || asker !== undefined)) return false;
-  return !outcome.writes.some(isAuthored);
-}
-
-/** The settings of an unfinished fork or restore, which `Rows.config` hides. */
-function hiddenConfig(stored: Rows, { command, outcome }: Applied): ContextConfig | null {
-  return decodeConfig(after(stored, outcome.writes).get('config', command.context, ''));
+  return !writes.some(isAuthored);
 }
 
 /**
  * Indexes the authors in a restore step. An author row that the step itself restores is kept as it
  * is. The rows of other authors are derived from the restored messages.
  */
-function withIndexed(change: Change): Outcome {
-  const { stored, command, outcome, config } = change;
+function indexOfRestored(change: Change): Write[] {
+  const { stored, command, writes, config } = change;
   const { ownership = UNOWNED } = config;
-  const restored = outcome.writes.filter(({ table }) => table === 'author');
+  const restored = writes.filter(({ table }) => table === 'author');
   const restoredPeople = new Set(restored.map(({ key }) => personInKey(key)));
   const authors = writersOf(change, ownership).filter(
     (person) => person !== ownership.owner && !restoredPeople.has(person),
   );
-  return withAdded(outcome, [
+  return [
     ...restored.flatMap(({ key }) => authorRowIndexing(stored, command.context, key)),
     ...authors.flatMap((person) => noteAuthor(change, { person, kind: 'writer' })),
-  ]);
+  ];
 }
 
-function withAdded(outcome: Outcome, writes: readonly Write[]): Outcome {
-  return writes.length === 0 ? outcome : { ...outcome, writes: [...outcome.writes, ...writes] };
-}
-
-function recordOwnerAndAuthors(change: Change): Outcome {
-  const { stored, command, outcome, config, format } = change;
+function recordOwnerAndAuthors(tx: Transaction, change: Change): void {
+  const { stored, command, header, config, format } = change;
   const earlier = earlierOwnership(change);
   const named = withMetadata(change, earlier);
   const drafter = drafterOf(change);
@@ -110,12 +109,15 @@ function recordOwnerAndAuthors(change: Change): Outcome {
   const writes = noteAuthors(change, earlier, authors);
   if (merged !== undefined && !authors.has(merged))
     writes.push(...authorRemoval(stored, command.context, merged));
-  // The change feed reports only outcomes with a header. Opening a draft changes no header, so add
-  // the header if the command has indexed a new author.
+  tx.write(writes);
   const isJoined = writes.some(({ table }) => table === 'metadata');
-  const indexed = withAdded(isJoined ? { ...outcome, header: change.header } : outcome, writes);
   const isStored = ownership === earlier && config.ownership !== undefined;
-  return isStored ? indexed : storeOwnership({ ...change, outcome: indexed }, ownership);
+  // Opening a draft sets no header. But the change feed reports a new author, and the caches accept
+  // new settings, only together with a header.
+  if (isJoined || !isStored) tx.setHeader(header);
+  if (isStored) return;
+  tx.dropWrites('config');
+  storeOwnership(tx, config, ownership);
 }
 
 /**
@@ -136,9 +138,9 @@ function earlierOwnership({ command, configBefore, config }: Change): Ownership 
   return command.type === 'copy' ? ownershipOf(config) : UNOWNED;
 }
 
-function changesMetadata({ command, outcome, configBefore }: Change): boolean {
-  if (command.type === 'copy' || outcome.config === null) return false;
-  return !configBefore || !equalBytes(configBefore.metadataText, outcome.config.metadataText);
+function changesMetadata({ command, newConfig, configBefore }: Change): boolean {
+  if (command.type === 'copy' || newConfig === null) return false;
+  return !configBefore || !equalBytes(configBefore.metadataText, newConfig.metadataText);
 }
 
 function withMetadata(change: Change, earlier: Ownership): Ownership {
@@ -244,8 +246,8 @@ function firstAskerOf(change: Change, earlier: Ownership): string {
 
 /** The messages that the command replaces or votes on, and that are not the sender's. */
 function editedBySender(change: Change, ownership: Ownership): SeqRanges {
-  const { stored, command, outcome } = change;
-  const formers = outcome.writes.filter(({ table, value }) => table === 'former' && value !== null);
+  const { stored, command, writes } = change;
+  const formers = writes.filter(({ table, value }) => table === 'former' && value !== null);
   const seqs = formers.map(({ key }) => Math.floor(Number(key) / EDITS_MAX));
   const isAnothers = (seq: number): boolean => {
     const row = decodeMessageRow(stored.get('message', command.context, seq));
@@ -272,14 +274,4 @@ function noteAuthor(change: Change, { person, kind, traces }: Noted): Write[] {
     ...(allTraces && { traces: allTraces }),
   };
   return authorWrites(stored, { context, person }, author);
-}
-
-function storeOwnership(change: Change, ownership: Ownership): Outcome {
-  const { stored, command, outcome, header, config } = change;
-  const others = outcome.writes.filter(({ table }) => table !== 'config');
-  const target = { context: command.context, config };
-  const changed = ownershipChange(after(stored, others), target, ownership);
-  const writes = [...others, ...changed.writes];
-  // Return the header too: the caches accept new settings only together with a header.
-  return { ...outcome, writes, header, config: isVisible(header) ? changed.config : null };
 }

@@ -45,10 +45,10 @@ export function withAuthorsOfRewound(
   command: CommandOf<'append'>,
   hot: Rows,
 ): readonly NewMessage[] {
-  const { config, commandFormat = 0 } = target;
+  const { config, format } = target;
   const { messages, erase } = command;
   if (!mayChangeAuthors(config.ownership ?? UNOWNED, messages)) return messages;
-  const keepsAll = hasRule(commandFormat, 'allCopiesKeepAuthors');
+  const keepsAll = hasRule(format, 'allCopiesKeepAuthors');
   if (erase && !keepsAll) return messages;
   const rows = keepsAll ? hot : target.rows;
   const seqs = originalsOf({ ...target, rows }, command);
@@ -63,13 +63,13 @@ interface Copying {
 
 /** Gives each copy the author of its original, and a nameless answer its askers. */
 function asCopies(
-  { rows, context, config, commandFormat = 0 }: Target,
+  { rows, context, config, format }: Target,
   messages: readonly NewMessage[],
   { hot, originalOf }: Copying,
 ): NewMessage[] {
   const { ownership = UNOWNED } = config;
   const originals = new Originals({ rows: withTurnsRestored(rows, hot), context, ownership });
-  const carriesAskers = hasRule(commandFormat, 'carriedAskers');
+  const carriesAskers = hasRule(format, 'carriedAskers');
   return messages.map((message, index) => {
     const seq = originalOf(index);
     if (seq === undefined) return message;
@@ -105,8 +105,8 @@ function withTurnsRestored(rows: Rows, hot: Rows): Pick<Rows, 'get'> {
  * Equal messages are paired by their ids, and else in their order.
  */
 function originalsOf(target: Target, { messages, rewindTo }: CommandOf<'append'>) {
-  const { rows, context, header, commandFormat = 0 } = target;
-  const isByJson = hasRule(commandFormat, 'sameAsJson');
+  const { rows, context, header, format } = target;
+  const isByJson = hasRule(format, 'sameAsJson');
   const keyOf = isByJson ? jsonKeys(target) : bytesKey;
   const idOf = ({ idText }: NewMessage): string => (isByJson ? idKey(idText) : '');
   const removals = new Removals(rows, context);

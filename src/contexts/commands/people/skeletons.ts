@@ -13,16 +13,15 @@
  * replace the rows later (src/jobs/message-erasure.ts, archiver/erasures.ts).
  */
 import type { Command } from '../../records/commands.ts';
-import { decodeErasures, encodeErasures, erasuresOf } from '../../records/erasures.ts';
+import { erasuresOf } from '../../records/erasures.ts';
 import { pendingKeeps, type Keeps } from '../../records/erasures.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import type { MessageRow, Skeleton } from '../../records/message.ts';
-import type { Outcome, Target } from '../../records/outcome.ts';
+import type { Target } from '../../records/outcome.ts';
 import { ownershipOf, personOf } from '../../records/people/ownership.ts';
 import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
-import type { Rows, Write } from '../../records/tables.ts';
 import { skeletonOf } from '../../records/turns/message-kinds.ts';
-import type { Applied } from './change.ts';
+import type { Transaction } from '../transaction.ts';
 
 const KEPT_BY: Partial<Record<Command['type'], Keeps>> = {
   edit: 'author',
@@ -31,22 +30,10 @@ const KEPT_BY: Partial<Record<Command['type'], Keeps>> = {
   erase_author: 'kind',
 };
 
-export function withSkeletons(stored: Rows, { command, outcome, format }: Applied): Outcome {
-  const keeps = KEPT_BY[command.type];
-  if (keeps === undefined || !hasRule(format, 'skeletons')) return outcome;
-  if (!outcome.writes.some(isListing)) return outcome;
-  const earlierCount = erasuresOf(stored, command.context).length;
-  const noted = (write: Write): Write => {
-    const erasures = decodeErasures(write.value ?? undefined) ?? [];
-    const added = erasures.slice(earlierCount).map((erasure) => ({ ...erasure, keeps }));
-    return { ...write, value: encodeErasures([...erasures.slice(0, earlierCount), ...added]) };
-  };
-  const writes = outcome.writes.map((write) => (isListing(write) ? noted(write) : write));
-  return { ...outcome, writes };
-}
-
-function isListing({ table }: Write): boolean {
-  return table === 'purging';
+/** The field that tells, in each erasure that the entry lists, what its messages keep. */
+export function skeletonsOf(tx: Transaction): { readonly keeps?: Keeps } {
+  const keeps = KEPT_BY[tx.command.type];
+  return keeps !== undefined && tx.has('skeletons') ? { keeps } : {};
 }
 
 /**

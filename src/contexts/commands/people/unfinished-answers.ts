@@ -4,8 +4,8 @@
  *
  *   a draft that the person has opened            erase-person.ts
  *   a nameless draft that may answer the person   here
- *   a nameless draft whose question is erased     ../withdrawn-questions.ts, as for any removal
- *   every running model call                      ../effects-on-calls.ts
+ *   a nameless draft whose question is erased     ../consequences/withdrawn-questions.ts, as for any removal
+ *   every running model call                      ../consequences/effects-on-calls.ts
  *
  * A draft that another person has opened belongs to that person, and stays open.
  */
@@ -37,8 +37,8 @@ export function namelessDraftsOf(target: Target, person: string): string[] {
  * another answer, its nameless messages carry both the original askers and the present ones.
  */
 export function withAskersOfDraft(target: Target, { asked }: Draft, append: Append): Append {
-  const { header, config, commandFormat = 0 } = target;
-  if (!hasRule(commandFormat, 'carriedAskers')) return append;
+  const { header, config, format } = target;
+  if (!hasRule(format, 'carriedAskers')) return append;
   if (asked === undefined || asked.version === header.version) return append;
   if (config.ownership?.hasAuthors !== true) return append;
   const turns = turnsIn(target);

@@ -12,7 +12,7 @@ import { equalBytes } from '../../../base/codec.ts';
 import { holds } from '../../../base/seq-ranges.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
 import { apply } from '../apply.ts';
-import { skipVersions } from '../skip-versions.ts';
+import { skipUsed } from '../skip-versions.ts';
 import { hasLeft } from '../../records/archive/cold.ts';
 import {
   planSalvage,
@@ -172,7 +172,7 @@ class Replay {
     this.#write([revisionWrite(context, this.#header, config)]);
     if (this.#firstVersion > 0) {
       const skipping = { ...this.#header, skipTo: this.#firstVersion };
-      const skipped = skipVersions(skipping, tombstone, header.createdAt);
+      const skipped = skipUsed(skipping, context, header.createdAt);
       this.#header = skipped.header;
       this.#write([skipped.write]);
     }

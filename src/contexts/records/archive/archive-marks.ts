@@ -2,15 +2,13 @@
  * Marks of the archive, and trimming. The table `unarchived` lists contexts that the archive lacks something of, so the backlog
  * is part of the state and no crash loses it; it exists without an archive too. Archived messages are trimmed from hot storage,
  * oldest first, except the window and the newest `tailKeep`: the present window never needs the archive. Messages that leave the
- * window later, and those that restore_messages brought back, are trimmed later. commands/archiving.ts applies the marks.
+ * window later, and those that restore_messages brought back, are trimmed later. commands/archive/archiving.ts applies the marks.
  */
-import type { ArchiveAck, CommandOf } from '../commands.ts';
+import type { ArchiveAck } from '../commands.ts';
 import { incarnationOf, isVisible } from '../context-record.ts';
 import type { ContextHeader } from '../context-record.ts';
-import { answer, refuse } from '../outcome.ts';
 import { indexedSeq } from '../message-ids.ts';
 import { lacksCalls, LATER_CALLS_MAX } from '../calls/model-calls.ts';
-import type { Outcome } from '../outcome.ts';
 import { countOf, firstOf, forEachSeq, gaps, holds, join, minus, within } from '../../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../../base/seq-ranges.ts';
 import { listing } from '../tables.ts';
@@ -115,20 +113,6 @@ export function acknowledged(header: ContextHeader, ack: ArchiveAck, stampMs: nu
 /** The header as if the archive had only what `ack` names. */
 export function markedUpto(header: ContextHeader, { upto, version }: ArchiveAck): ContextHeader {
   return { ...header, archivedSeq: Math.min(header.archivedSeq, upto), archivedVersion: version };
-}
-
-/** Raises marks and trims. The conversation does not change: version and updatedAt stay. Unknown contexts are skipped. */
-export function ackArchived(rows: Rows, { acks, tailKeep }: CommandOf<'ack_archived'>, stampMs: number): Outcome {
-  if (acks.length === 0 || acks.length > ACKS_MAX) return refuse('invalid_command');
-  const changes = new WatermarkChanges(rows);
-  for (const ack of acks) {
-    const before = changes.headerOf(ack);
-    // A late ack must not trim what an image has.
-    if (before === undefined || before.cold !== undefined) continue;
-    const marked = acknowledged(before, ack, stampMs);
-    changes.set(ack.context, changes.trim(ack.context, marked, { marked, tailKeep, stampMs }), tailKeep);
-  }
-  return { ...answer({ ok: true, type: 'ack_archived' }), writes: changes.writes, headers: changes.headers };
 }
 
 interface TrimInput {

@@ -10,7 +10,7 @@
  * Invariants, and what enforces them:
  *
  *   C1  An image has exactly the rows of its context. Any write ends the phase `copying`, and
- *       `cool` needs that phase and the image's number (commands/cooling.ts).
+ *       `cool` needs that phase and the image's number (commands/archive/cooling.ts).
  *   C2  No row leaves until Postgres has had the image for a grace period (src/jobs/cooling.ts).
  *   C3  A row that has left never reads as absent. Apply answers `image_needed`, reads go through
  *       `ArchivePages.over`, and anything else throws (src/replication/machine.ts).

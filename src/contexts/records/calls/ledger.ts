@@ -28,7 +28,6 @@ import { PASS, type Pass, type Usage } from '../budget.ts';
 import type { CommandOf } from '../commands.ts';
 import { labelledFields } from '../metadata-index.ts';
 import { asCounted, chargeOf, isMeasured, isRefused } from './model-calls.ts';
-import { answer, type Outcome } from '../outcome.ts';
 import type { Rows, Write } from '../tables.ts';
 import { storedId, tenantOf } from '../tenants.ts';
 import { hasRule } from '../format-rules.ts';
@@ -103,13 +102,12 @@ export function ledgerSpans(rows: Pick<Rows, 'get'>, name: string): LedgerSpan[]
   return spans.map((span) => ({ ...span, endDay: span.firstDay + SPAN_DAYS }));
 }
 
-export function addToLedger(rows: Rows, command: CommandOf<'ledger_add'>): Outcome {
+export function loneCallWrites(rows: Rows, command: CommandOf<'ledger_add'>): Write[] {
   const { context, report, atMs, tag, app } = command;
-  const done = answer({ ok: true, type: 'ledger_add' });
   const name = ledgerName(tenantOf(context));
   const day = dayOf(atMs);
   const { entries, tags } = readDay(rows, name, day);
-  if (tags.includes(tag) || isRefused(report)) return done;
+  if (tags.includes(tag) || isRefused(report)) return [];
   const call = { usage: report, stampMs: atMs };
   const value = LEDGER_ROW.encode({
     entries: withCall(entries, call),
@@ -118,7 +116,7 @@ export function addToLedger(rows: Rows, command: CommandOf<'ledger_add'>): Outco
   const write: Write = { table: 'ledger', context: name, key: day, value };
   const ofApp =
     app === undefined ? [] : writesOfCalls(rows, ledgerName(tenantOf(context), app), [call]);
-  return { ...done, writes: [write, indexWrite(rows, name, [day]), ...ofApp] };
+  return [write, indexWrite(rows, name, [day]), ...ofApp];
 }
 
 /**

@@ -15,9 +15,8 @@ import { BOOL, list, record, row, UINT, type ValueOf } from '../../../base/codec
 import type { Command, CommandOf } from '../commands.ts';
 import { decodeMessageRow } from '../message.ts';
 import { hashOf, storedTerms } from '../metadata-index.ts';
-import { answer, refuse, type Outcome } from '../outcome.ts';
 import { namesIn, type Labels } from './ownership.ts';
-import type { Rows } from '../tables.ts';
+import type { Rows, Write } from '../tables.ts';
 import { plainId, storedId, tenantOf } from '../tenants.ts';
 
 /** How long a fence is kept: longer than a client retries, or a frozen node stays paused. */
@@ -60,7 +59,12 @@ function termHash(term: string): number {
   return hashOf(`\x02${term}`);
 }
 
-export function setFence(rows: Source, stampMs: number, command: CommandOf<'fence'>): Outcome {
+/** The rows of a new fence; null if it has no hash. */
+export function fenceWrites(
+  rows: Source,
+  stampMs: number,
+  command: CommandOf<'fence'>,
+): Write[] | null {
   const { hashes, isFinal } = command;
   // A write checks the buckets of all its hashes, so the fence can go in the bucket of any of its
   // own. The emptiest is chosen, because many filters may share one hash.
@@ -72,18 +76,15 @@ export function setFence(rows: Source, stampMs: number, command: CommandOf<'fenc
   const bucket =
     buckets.find(({ fences }) => fences.some(isRepeated)) ??
     buckets.toSorted((a, b) => a.fences.length - b.fences.length)[0];
-  if (bucket === undefined) return refuse('invalid_command');
+  if (bucket === undefined) return null;
   const kept = bucket.fences.filter(({ atMs }) => atMs > stampMs - KEPT_MS);
   const others = kept.filter((fence) => !isRepeated(fence) || fence.isFinal !== isFinal);
   const fences = FENCES.encode([...others, { hashes, atMs: stampMs, isFinal }]);
   const newest = NEWEST.encode(Math.max(stampMs, newestFence(rows)));
-  return {
-    ...answer({ ok: true, type: 'fence' }),
-    writes: [
-      { table: 'fence', context: '', key: bucket.key, value: fences },
-      { table: 'fence', context: '', key: '', value: newest },
-    ],
-  };
+  return [
+    { table: 'fence', context: '', key: bucket.key, value: fences },
+    { table: 'fence', context: '', key: '', value: newest },
+  ];
 }
 
 /** `proposed`: fences in the leader's log that it has not applied yet. */

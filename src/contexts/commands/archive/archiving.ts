@@ -12,40 +12,28 @@ import {
   releaseWrite,
   type JournalState,
   type FormerWatermarks,
-} from '../records/archive/archive-journal.ts';
+} from '../../records/archive/archive-journal.ts';
 import {
   acknowledged,
   ACKS_MAX,
   KEEP_ALL,
   WatermarkChanges,
   markedUpto,
-} from '../records/archive/archive-marks.ts';
-import type { Command, CommandOf } from '../records/commands.ts';
-import { incarnationOf, type ContextHeader } from '../records/context-record.ts';
-import { answer, refuse, type Outcome } from '../records/outcome.ts';
-import { headerWrite, type Rows, type Write } from '../records/tables.ts';
-
-export type ArchiveCommand = Extract<
-  Command,
-  { type: 'archive_ack' | 'archive_trim' | 'archive_rewind' }
->;
+} from '../../records/archive/archive-marks.ts';
+import type { CommandOf } from '../../records/commands.ts';
+import { incarnationOf, type ContextHeader } from '../../records/context-record.ts';
+import { refuse, type Reply } from '../../records/outcome.ts';
+import type { Rows, Write } from '../../records/tables.ts';
+import type { Transaction } from '../transaction.ts';
 
 /** Maximum number of old journal entries that one command drops. */
 const DROPPED_MAX = 32;
 
-export function isArchiveCommand(command: Command): command is ArchiveCommand {
-  const { type } = command;
-  return type === 'archive_ack' || type === 'archive_trim' || type === 'archive_rewind';
-}
+const DONE: Reply = { ok: true, type: 'ack_archived' };
 
-export function applyArchiving(rows: Rows, stampMs: number, command: ArchiveCommand): Outcome {
-  if (command.type === 'archive_rewind') return rewind(rows, command.key);
+export function acknowledge(tx: Transaction, command: CommandOf<'archive_ack'>): Reply {
   if (command.acks.length > ACKS_MAX) return refuse('invalid_command');
-  if (command.type === 'archive_trim') return trim(rows, stampMs, command);
-  return acknowledge(rows, stampMs, command);
-}
-
-function acknowledge(rows: Rows, stampMs: number, command: CommandOf<'archive_ack'>): Outcome {
+  const { rows, stampMs } = tx;
   const { position, erasures, tailKeep } = command;
   const changes = new WatermarkChanges(rows);
   const marks: FormerWatermarks[] = [];
@@ -63,7 +51,7 @@ function acknowledge(rows: Rows, stampMs: number, command: CommandOf<'archive_ac
     if (state.firstKey === state.endKey) next.oldestAt = stampMs;
     next.endKey++;
   }
-  return outcomeOf(changes, [...writes, archiveStateWrite(next)]);
+  return store(tx, changes, [...writes, archiveStateWrite(next)]);
 }
 
 function dropEntries(rows: Rows, before: number): { state: JournalState; writes: Write[] } {
@@ -85,7 +73,9 @@ function dropEntries(rows: Rows, before: number): { state: JournalState; writes:
   return { state, writes };
 }
 
-function trim(rows: Rows, stampMs: number, command: CommandOf<'archive_trim'>): Outcome {
+export function trim(tx: Transaction, command: CommandOf<'archive_trim'>): Reply {
+  if (command.acks.length > ACKS_MAX) return refuse('invalid_command');
+  const { rows, stampMs } = tx;
   const { position, tailKeep } = command;
   const changes = new WatermarkChanges(rows);
   for (const ack of command.acks) {
@@ -96,14 +86,32 @@ function trim(rows: Rows, stampMs: number, command: CommandOf<'archive_trim'>): 
     const header = before.cold === undefined ? changes.trim(ack.context, before, bounds) : before;
     changes.set(ack.context, header, tailKeep);
   }
-  return outcomeOf(changes, changes.headers.size > 0 ? [releaseWrite(rows, position)] : []);
+  return store(tx, changes, changes.headers.size > 0 ? [releaseWrite(rows, position)] : []);
+}
+
+/** Raises the watermarks and trims at once. */
+export function ackArchived(tx: Transaction, { acks, tailKeep }: CommandOf<'ack_archived'>): Reply {
+  if (acks.length === 0 || acks.length > ACKS_MAX) return refuse('invalid_command');
+  // Without the window rules that apply.ts may have added: an ack changes no window.
+  const { stored, writeMs: stampMs } = tx;
+  const changes = new WatermarkChanges(stored);
+  for (const ack of acks) {
+    const before = changes.headerOf(ack);
+    // A late ack must not trim what an image has.
+    if (before === undefined || before.cold !== undefined) continue;
+    const marked = acknowledged(before, ack, stampMs);
+    const trimmed = changes.trim(ack.context, marked, { marked, tailKeep, stampMs });
+    changes.set(ack.context, trimmed, tailKeep);
+  }
+  return store(tx, changes, []);
 }
 
 /**
  * Resets the watermarks that a journal entry advanced, because Postgres has lost that flush. The
  * entry keeps its erasures, which must be repeated if Postgres rolls back again.
  */
-function rewind(rows: Rows, key: number): Outcome {
+export function rewindArchive(tx: Transaction, { key }: CommandOf<'archive_rewind'>): Reply {
+  const { rows } = tx;
   const entry = journalEntry(rows, key);
   if (entry === null) return refuse('invalid_command');
   const changes = new WatermarkChanges(rows);
@@ -111,7 +119,7 @@ function rewind(rows: Rows, key: number): Outcome {
     const header = changes.headerOf(former);
     if (header !== undefined) changes.set(former.context, rewound(header, former), KEEP_ALL);
   }
-  return outcomeOf(changes, [journalWrite(key, { ...entry, marks: [] })]);
+  return store(tx, changes, [journalWrite(key, { ...entry, marks: [] })]);
 }
 
 function watermarksOf(context: string, header: ContextHeader): FormerWatermarks {
@@ -138,11 +146,9 @@ function rewound(header: ContextHeader, former: FormerWatermarks): ContextHeader
   };
 }
 
-function outcomeOf({ headers, writes }: WatermarkChanges, groupWrites: readonly Write[]): Outcome {
-  const headerWrites = [...headers].map(([context, header]) => headerWrite(context, header));
-  return {
-    ...answer({ ok: true, type: 'ack_archived' }),
-    writes: [...writes, ...headerWrites, ...groupWrites],
-    headers,
-  };
+function store(tx: Transaction, changes: WatermarkChanges, groupWrites: readonly Write[]): Reply {
+  tx.write(changes.writes);
+  tx.storeHeaders(changes.headers);
+  tx.write(groupWrites);
+  return DONE;
 }

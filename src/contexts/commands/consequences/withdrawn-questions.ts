@@ -13,26 +13,24 @@
  * unless the draft is theirs: a bystander may edit a post without stopping the answer to somebody
  * else. Erasing that bystander does stop the answer (people/unfinished-answers.ts).
  */
-import { equalBytes } from '../../base/codec.ts';
-import { seqsOf } from '../../base/seq-ranges.ts';
-import { contentKey, idKey } from '../../messages/turns.ts';
-import type { Command } from '../records/commands.ts';
-import { draftWrite, listDrafts, readDraft, type Asked } from '../records/draft-rows.ts';
-import { hasRule } from '../records/format-rules.ts';
-import { kindOfRow } from '../records/turns/message-kinds.ts';
+import { equalBytes } from '../../../base/codec.ts';
+import { seqsOf } from '../../../base/seq-ranges.ts';
+import { contentKey, idKey } from '../../../messages/turns.ts';
+import { draftWrite, listDrafts, readDraft, type Asked } from '../../records/draft-rows.ts';
+import { hasRule } from '../../records/format-rules.ts';
+import { kindOfRow } from '../../records/turns/message-kinds.ts';
 import {
   decodeMessageRow,
   messageOf,
   type MessageRow,
   type NewMessage,
-} from '../records/message.ts';
-import type { Outcome } from '../records/outcome.ts';
-import { Removals } from '../records/past-messages.ts';
-import { readAuthor } from '../records/people/authors.ts';
-import type { Rows } from '../records/tables.ts';
-import { isOfModel } from '../window/floor.ts';
-import { isSameInOrder } from './people/earlier-rules.ts';
-import type { Transaction } from './transaction.ts';
+} from '../../records/message.ts';
+import { Removals } from '../../records/past-messages.ts';
+import { readAuthor } from '../../records/people/authors.ts';
+import type { Rows } from '../../records/tables.ts';
+import { isOfModel } from '../../window/floor.ts';
+import { isSameInOrder } from '../people/earlier-rules.ts';
+import type { Applied, Transaction } from '../transaction.ts';
 
 /**
  * How many of the newest messages are searched for the question. Changes to older messages stop no
@@ -40,50 +38,27 @@ import type { Transaction } from './transaction.ts';
  */
 const SEARCHED_MAX = 4096;
 
-/**
- * Whether the command may have changed a draft's question. Runs on every append, so it reads no
- * row.
- */
-export function mayWithdraw(command: Command, { events }: Outcome): boolean {
-  // `patch_message` changes only metadata, and after a turn's `call_begin` the only open draft is
-  // that of the new call.
-  if (command.type === 'patch_message' || command.type === 'call_begin') return false;
-  return events.some(
-    ({ type }) => type === 'message_replaced' || type === 'message_removed' || type === 'rewound',
-  );
-}
-
-interface Rules {
-  readonly format: number;
-  /**
-   * Leave drafts that have an author open. Set during a person's erasure, which must not stop other
-   * people's drafts, and ends that person's own drafts separately (people/erase-person.ts).
-   */
-  readonly sparesNamed: boolean;
-}
-
-export function withWithdrawals(
-  tx: Transaction,
-  outcome: Outcome,
-  { format, sparesNamed }: Rules,
-): Outcome {
+export function stopWithdrawnDrafts(tx: Transaction, { before }: Applied): void {
+  const isChanged = tx.hasEvent(before, 'message_replaced', 'message_removed', 'rewound');
+  if (!isChanged || !tx.has('withdrawnQuestions')) return;
   const { context } = tx;
-  tx.add(outcome);
-  const ownCount = tx.writeCount;
+  // A person's erasure must not stop other people's drafts, and ends that person's own drafts
+  // separately (people/erase-person.ts).
+  const sparesNamed = tx.command.type === 'erase_author' && tx.has('draftsOfAllAskers');
   for (const id of listDrafts(tx.rows, context).open) {
     const draft = readDraft(tx.rows, context, id);
     if (draft?.asked === undefined) continue;
     if (sparesNamed && draft.hasAuthor === true) continue;
-    const seqs = questionOf(tx, { id, asked: draft.asked, isCall: draft.call !== undefined });
-    const asked = askedAfter(tx, { asked: draft.asked, seqs }, format);
+    const answering = { id, asked: draft.asked, isCall: draft.call !== undefined };
+    const seqs = questionOf(before, context, answering);
+    const asked = askedAfter(tx, before, { asked: draft.asked, seqs });
     if (asked === null) {
       tx.run({ type: 'draft_stop', context, draft: id });
       tx.run({ type: 'draft_end', context, draft: id, reason: 'deleted' });
     } else if (asked !== draft.asked) {
-      tx.add({ writes: [draftWrite(tx, id, { ...draft, asked })] });
+      tx.write([draftWrite(tx, id, { ...draft, asked })]);
     }
   }
-  return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);
 }
 
 interface Answering {
@@ -93,8 +68,7 @@ interface Answering {
 }
 
 /** The seqs of the question, newest first. */
-function questionOf(tx: Transaction, { id, asked, isCall }: Answering): number[] {
-  const { stored, context } = tx;
+function questionOf(stored: Rows, context: string, { id, asked, isCall }: Answering): number[] {
   const removals = new Removals(stored, context);
   const log = seqsOf(removals.lastCurrent(asked.lastSeq + 1, SEARCHED_MAX, asked.version));
   const question: number[] = [];
@@ -135,12 +109,12 @@ interface Question {
  * The draft's `asked` after the command: unchanged, or updated if the question was appended again
  * under new seqs. Null if the question was changed or removed, so that the draft must stop.
  */
-function askedAfter(tx: Transaction, { asked, seqs }: Question, format: number): Asked | null {
-  const { rows, context, header } = tx.target();
+function askedAfter(tx: Transaction, stored: Rows, { asked, seqs }: Question): Asked | null {
+  const { rows, context, header, format } = tx.target();
   const removals = new Removals(rows, context);
   const removed: NewMessage[] = [];
   for (const seq of seqs) {
-    const before = messageIn(tx.stored, context, seq);
+    const before = messageIn(stored, context, seq);
     if (removals.versionOf(seq) > 0) {
       if (before === null) return null;
       removed.push(before);
@@ -150,7 +124,7 @@ function askedAfter(tx: Transaction, { asked, seqs }: Question, format: number):
     }
   }
   if (removed.length === 0) return asked;
-  const lastSeq = movedTo(tx, removed, format);
+  const lastSeq = movedTo(tx, stored, removed);
   return lastSeq === null ? null : { version: header.version, lastSeq };
 }
 
@@ -159,12 +133,12 @@ function askedAfter(tx: Transaction, { asked, seqs }: Question, format: number):
  * way: they rewind, and append the later messages again with the same ids. Returns the new seq of
  * the question's newest message, or null unless all its messages were appended again.
  */
-function movedTo(tx: Transaction, newestFirst: readonly NewMessage[], format: number) {
+function movedTo(tx: Transaction, stored: Rows, newestFirst: readonly NewMessage[]) {
   // Without any id, equal text does not prove that it is the same question: "yes" may be said
   // twice.
   if (newestFirst.every(({ idText }) => idText.length === 0)) return null;
-  const { rows, context, header } = tx.target();
-  const lastBefore = tx.stored.header(context)?.lastSeq ?? 0;
+  const { rows, context, header, format } = tx.target();
+  const lastBefore = stored.header(context)?.lastSeq ?? 0;
   const found: number[] = [];
   for (let seq = header.lastSeq; seq > lastBefore; seq--) {
     const sought = newestFirst[found.length];
