@@ -351,7 +351,9 @@ class WindowGrowth {
     return !this.late.includes(place) && !this.#excluded.includes(place) && inWindow(this.#window, place);
   }
 
+  /** The same object if nothing was added, by which a Recount knows it. */
   window(): WindowState {
+    if (this.count === this.#window.count && this.#excluded.length === 0) return this.#window;
     const excluded = this.#excluded.reduce((ranges: SeqRanges, seq) => withRange(ranges, seq, seq + 1), this.#window.excluded);
     return { ...this.#window, tokens: this.tokens, count: this.count, excluded };
   }

@@ -18,6 +18,7 @@ import type { ContextEvent, Target } from '../records/outcome.ts';
 import { PartialWindow, readFloor } from '../window/partial-window.ts';
 import { currentMessage, messageAt, Removals, sharingRow } from '../records/past-messages.ts';
 import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
+import { leftPrompt, type ChangedWindow, type Recount } from '../window/recount.ts';
 import { sumsOf } from '../window/skip-parts.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
 import { isBefore, logPointAt, type LogPoint } from '../records/summary.ts';
@@ -192,7 +193,7 @@ function change(tx: Transaction, target: Target, { kind, range: [fromSeq, toSeq]
   tx.setHeader({ ...header, removedCount });
   const after = tx.rows;
   const opening = leadingSeq ?? header.leadingSeq;
-  const { window: edited, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening, same });
+  const { window: edited, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening, same, recount: tx.recount });
   const cutCount = header.cutCount + 1;
   const marks = header.summary === undefined ? {} : { sameParts: kind !== 'rewound' && fromSeq <= opening ? -1 : same };
   const point = changeOf({ kind, fromSeq, ...marks });
@@ -247,12 +248,6 @@ function leavesFloorCut({ context, header }: Target, after: Pick<Rows, 'get'>, {
   return isOfModel(was) && (step.length === 0 || isStepEarlier) && question > 0 && !inWindow(header.window, question + 1);
 }
 
-interface ChangedWindow {
-  readonly window: WindowState;
-  /** Messages that left too, because they only answer calls that are gone. */
-  readonly orphans: readonly number[];
-}
-
 interface MessageEdit {
   readonly seq: number;
   readonly isRemoved: boolean;
@@ -260,26 +255,27 @@ interface MessageEdit {
   readonly leadingSeq: number;
   /** Number of first parts that are unchanged; -1: all. */
   readonly same: number;
+  readonly recount: Recount;
 }
 
 /** The present window after an edit or removal of one message. */
-function editedWindow({ rows, context, header, format }: Target, after: Pick<Rows, 'get'>, { seq, isRemoved, leadingSeq, same }: MessageEdit): ChangedWindow {
+function editedWindow({ rows, context, header, format }: Target, after: Pick<Rows, 'get'>, { seq, isRemoved, leadingSeq, same, recount }: MessageEdit): ChangedWindow {
   const { window, version } = header;
   if (!inWindow(window, seq)) return { window, orphans: [] };
-  const orphans = orphansOf(rows, after, { context, window, lastSeq: header.lastSeq, seq, isRemoved });
-  const left = isRemoved ? [seq, ...orphans] : orphans;
+  const sourceAfter = new RowSource(after, context);
+  const row = isRemoved ? null : sourceAfter.message(seq);
   const reduced = (window.reduced ?? []).flatMap((one) => {
     if (one.seq !== seq) return [one];
     // Unchanged steps that have left stay out. Otherwise each new step of an answer would cause a cut.
-    const row = isRemoved || !hasRule(format, 'editsOfShortenedMessages') ? null : new RowSource(after, context).message(seq);
-    const start = row === null ? undefined : stepStarts(row)[one.stepsLeft - 1];
+    const start = row === null || !hasRule(format, 'editsOfShortenedMessages') ? undefined : stepStarts(row)[one.stepsLeft - 1];
     return start !== undefined && (same === -1 || start < same) ? [{ ...one, resultTokensMax: 0 }] : [];
   });
-  const next = { ...withReduced(without(window, left), reduced), stableSinceVersion: version + 1 };
-  // skip_parts spares the opening, which an edit may end.
-  const places = [seq, ...orphans];
-  for (let other = leadingSeq + 1; other <= header.leadingSeq; other++) places.push(other);
-  return { window: recounted({ context, window, next, places, header, leadingSeq, rows, after }), orphans };
+  const select = (orphans: readonly number[]): WindowState => ({ ...withReduced(without(window, isRemoved ? [seq, ...orphans] : orphans), reduced), stableSinceVersion: version + 1 });
+  const edit = { seq, before: header, sourceBefore: new RowSource(rows, context), sourceAfter, row, leadingSeq, select };
+  if (hasRule(format, 'localRecounts') || recount.agreesWithWholeUnit(edit)) return recount.after(edit);
+  const orphans = orphansOf(rows, after, { context, window, lastSeq: header.lastSeq, seq, isRemoved });
+  const places = [seq, ...orphans, ...leftPrompt(edit)];
+  return { window: recounted({ context, window, next: select(orphans), places, header, leadingSeq, rows, after }), orphans };
 }
 
 /** The window as it was before version `since` added the first message that a rewind takes back, with the edits made since then. */

@@ -17,6 +17,7 @@ import type { ContextEvent, Outcome, Refusal, Reply, Target } from '../records/o
 import { headerWrite } from '../records/tables.ts';
 import type { IdIndex, RowKey, Rows, Table, Write } from '../records/tables.ts';
 import type { WindowView } from '../records/window-history.ts';
+import { Recount } from '../window/recount.ts';
 import { WriteLog } from './write-log.ts';
 
 export interface Entry {
@@ -126,6 +127,8 @@ export class Transaction {
   readonly context: string;
   readonly stampMs: number;
   readonly index: number | undefined;
+  /** Shared by all edits of the entry. */
+  readonly recount = new Recount();
   #format: number;
   readonly #runner: Runner;
   readonly #log: WriteLog;

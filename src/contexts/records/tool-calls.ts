@@ -21,7 +21,7 @@ const PARALLEL_MAX = 256;
 /** A result within this many messages of its call is found by looking at the next messages; any other needs a row. */
 export const NEAR_MESSAGES = 64;
 /** Distant results kept of one message, the earliest. */
-const DISTANT_MAX = 1024;
+export const DISTANT_MAX = 1024;
 
 /** Position of a call part. */
 interface CallPart {

@@ -16,7 +16,7 @@ import { inWindow, liveRanges, logRanges, replacementPlaces, SPAN_MAX } from '..
 import type { WindowState } from '../records/window-state.ts';
 
 /** Most messages that an answer reads beyond those it shows. */
-const LOOK_BACK_MAX = 16_384;
+export const LOOK_BACK_MAX = 16_384;
 /** Most bytes that the search for the floor reads. */
 const FLOOR_BYTES_MAX = 256 * 1024 * 1024;
 /** The first step back; further ones double what was read. */

@@ -13,6 +13,7 @@ import {
   TOKENS_MAX,
   type NewMessage,
   type PartInfo,
+  type Place,
 } from '../records/message.ts';
 import { untagged } from '../records/part-tags.ts';
 import type { ShrunkResult, WindowItem } from './window-items.ts';
@@ -103,17 +104,19 @@ export function tokensShownOf(
 }
 
 /** Sets the shrunk results and the tokens of log messages, after skip_parts. Needs their texts. */
-export function shrinkItems(items: readonly WindowItem[], shrink: Shrink): void {
-  const { resultTokensMax, maskedBefore, keepTools } = shrink;
-  const messages = new Map(items.map(({ place, row }) => [place, messageOf(row)]));
+export function shrinkItems(
+  items: readonly WindowItem[],
+  { resultTokensMax, maskedBefore, keepTools }: Shrink,
+  callerAt: (place: Place) => NewMessage | undefined,
+): void {
   for (const item of items) {
-    const message = messages.get(item.place);
-    if (message === undefined || item.place < 0 || item.hidden) continue;
+    if (item.place < 0 || item.hidden) continue;
+    const message = messageOf(item.row);
     const links = new Map(item.links.map((link) => [link.part, link]));
     const isKept = (index: number): boolean => {
       const result = message.parts[index];
       const link = links.get(index);
-      const caller = messages.get(link?.target ?? 0);
+      const caller = link && callerAt(link.target);
       const call = caller?.parts[callPartOf(caller.parts, link?.targetPart ?? 0, result?.callId)];
       return keepTools.includes(toolName(caller, call) || toolName(message, result));
     };

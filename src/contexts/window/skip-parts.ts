@@ -1,45 +1,45 @@
-/**
- * The skip_parts policy: which parts of which messages its runs take out. A pair of call and result goes only whole: where
- * either part stays, the other stays too. What an older run took out stays out: a result that arrives for a call that has
- * gone goes as well, even if a later run would keep the two.
- */
-import { isDirectiveKind } from '../../messages/directives.ts';
+/** The skip_parts policy: its runs, and how a window shows its messages after them. pairs.ts decides which parts they take out. */
 import { leaveSteps, limitResults } from './floor.ts';
-import { rowParts } from '../records/message.ts';
-import type { PartInfo, Place } from '../records/message.ts';
-import { untagged } from '../records/part-tags.ts';
+import { messageOf, rowParts } from '../records/message.ts';
+import type { NewMessage, PartInfo, Place } from '../records/message.ts';
+import { matches, Pairs } from './pairs.ts';
 import { shrinkItems } from './shrink-results.ts';
 import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
 import type { Stripped, WindowState } from '../records/window-state.ts';
-import { callPartOf } from '../records/tool-calls.ts';
 
 /** Most runs that are kept apart, and most kinds of a run that stands for several. */
 const RUNS_MAX = 4;
 const RUN_KINDS_MAX = 256;
-const STAYS = -1;
-/** Among the kinds of a run: it spares directives, though `tool` begins `tool_removal`. No policy has an empty kind. */
-export const SPARES_DIRECTIVES = '';
 
-/** Parts of a message, and for each the index of the run that took it out, or STAYS. */
-interface StrippedParts {
-  readonly parts: readonly PartInfo[];
-  readonly takenBy: number[];
+/** The answers that depend on other messages of the window. */
+export interface Joined {
+  takenParts(item: WindowItem): readonly boolean[];
+  partsOf(item: WindowItem): readonly PartInfo[];
+  callerAt(place: Place): NewMessage | undefined;
 }
 
-/** A result and its call, both in the window; undefined: nothing is stripped from that message. */
-interface Pair {
-  readonly place: Place;
-  readonly result: StrippedParts | undefined;
-  readonly resultPart: number;
-  readonly call: StrippedParts | undefined;
-  readonly callPart: number;
+/** For items with whole units. */
+function joinedAmong(items: readonly WindowItem[], runs: readonly Stripped[], leadingSeq: number): Joined {
+  let byPlace: Map<Place, WindowItem> | undefined;
+  const itemAt = (place: Place): WindowItem | undefined => (byPlace ??= new Map(items.map((item) => [item.place, item]))).get(place);
+  const pairs = new Pairs(runs, { itemAt });
+  if (runs.length > 0) for (const item of items) pairs.add(item);
+  const callers = new Map<WindowItem, NewMessage>();
+  return {
+    takenParts: (item) => pairs.takenParts(item, leadingSeq),
+    partsOf: (item) => pairs.partsOf(item),
+    callerAt(place) {
+      const item = itemAt(place);
+      return item && callers.getOrInsertComputed(item, ({ row }) => messageOf(row));
+    },
+  };
 }
 
 /** Sets how the window shows each item: its parts, its shrunk results and its tokens. */
-export function show(items: readonly WindowItem[], { stripped, shrink, reduced }: Pick<WindowState, 'stripped' | 'shrink' | 'reduced'>, leadingSeq: number): void {
-  strip(items, stripped, leadingSeq);
-  if (shrink !== undefined) shrinkItems(items, shrink);
+export function show(items: readonly WindowItem[], { stripped, shrink, reduced }: Pick<WindowState, 'stripped' | 'shrink' | 'reduced'>, leadingSeq: number, joined = joinedAmong(items, stripped, leadingSeq)): void {
+  strip(items, stripped, leadingSeq, joined);
+  if (shrink !== undefined) shrinkItems(items, shrink, joined.callerAt);
   if (reduced === undefined) return;
   const byPlace = new Map(items.map((item) => [item.place, item]));
   for (const { seq, stepsLeft, resultTokensMax } of reduced) {
@@ -54,7 +54,7 @@ export function show(items: readonly WindowItem[], { stripped, shrink, reduced }
  * Applies `runs` in order: sets which parts of each item are shown, and its tokens. Leading system messages and a
  * replacement are never stripped.
  */
-function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingSeq: number): void {
+function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingSeq: number, joined = joinedAmong(items, runs, leadingSeq)): void {
   for (const item of items) {
     item.tokens = item.row.tokens;
     item.kept = null;
@@ -65,65 +65,23 @@ function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingS
   }
   if (runs.length === 0) return;
   const before = Math.max(...runs.map((run) => run.before));
-  const stripped = new Map<Place, StrippedParts>();
   for (const item of items) {
     if (item.place <= leadingSeq || (item.place >= before && item.links.length === 0)) continue;
-    const parts = rowParts(item.row);
-    stripped.set(item.place, { parts, takenBy: parts.map(() => STAYS) });
-  }
-  const pairs = pairsOf(items, stripped);
-  for (const [index, run] of runs.entries()) applyRun(run, index, stripped, pairs);
-  for (const item of items) {
-    const own = stripped.get(item.place);
-    if (own !== undefined) showWithout(item, own);
+    showWithout(item, joined.partsOf(item), joined.takenParts(item));
   }
 }
 
 /** Sums of a window's items after `show`. */
-export function sumsOf(items: readonly WindowItem[], window: WindowState, leadingSeq: number): Pick<WindowState, 'tokens' | 'count'> {
-  show(items, window, leadingSeq);
+export function sumsOf(items: readonly WindowItem[], window: WindowState, leadingSeq: number, joined?: Joined): Pick<WindowState, 'tokens' | 'count'> {
+  show(items, window, leadingSeq, joined);
   return { tokens: items.reduce((sum, { tokens }) => sum + tokens, 0), count: items.filter(({ hidden }) => !hidden).length };
 }
 
-/** A call outside of `items`, or one that an edit has taken out, decides nothing: its result stands for itself. */
-function pairsOf(items: readonly WindowItem[], stripped: ReadonlyMap<Place, StrippedParts>): Pair[] {
-  const rows = new Map(items.map(({ place, row }) => [place, row]));
-  return items.flatMap(({ place, links }) =>
-    links.flatMap(({ part, target, targetPart }) => {
-      const row = rows.get(target);
-      const result = stripped.get(place);
-      const call = stripped.get(target);
-      const callPart = row === undefined ? -1 : callPartOf(call?.parts ?? rowParts(row), targetPart, result?.parts[part]?.callId);
-      return callPart === -1 ? [] : [{ place, result, resultPart: part, call, callPart }];
-    }),
-  );
-}
-
-function applyRun(run: Stripped, index: number, stripped: ReadonlyMap<Place, StrippedParts>, pairs: readonly Pair[]): void {
-  for (const [place, { parts, takenBy }] of stripped) {
-    if (place >= run.before) continue;
-    for (const [at, { kind }] of parts.entries()) if (takenBy[at] === STAYS && matches(kind, run.kinds)) takenBy[at] = index;
-  }
-  // First the calls, each over all its results; then results follow their calls.
-  for (const { place, result, resultPart, call, callPart } of pairs) {
-    const resultStays = (result?.takenBy[resultPart] ?? STAYS) === STAYS;
-    if (place <= run.through && resultStays && call?.takenBy[callPart] === index) call.takenBy[callPart] = STAYS;
-  }
-  for (const { result, resultPart, call, callPart } of pairs) {
-    if (result !== undefined) result.takenBy[resultPart] = call?.takenBy[callPart] ?? STAYS;
-  }
-}
-
-function matches(kind: string, prefixes: readonly string[]): boolean {
-  if (prefixes.includes(SPARES_DIRECTIVES) && isDirectiveKind(untagged(kind))) return false;
-  return prefixes.some((prefix) => prefix !== SPARES_DIRECTIVES && kind.startsWith(prefix));
-}
-
-function showWithout(item: WindowItem, { parts, takenBy }: StrippedParts): void {
-  if (takenBy.every((run) => run === STAYS)) return;
+function showWithout(item: WindowItem, parts: readonly PartInfo[], taken: readonly boolean[]): void {
+  if (!taken.includes(true)) return;
   const sum = (infos: readonly PartInfo[]): number => infos.reduce((tokens, part) => tokens + part.tokens, 0);
-  const kept = [...parts.keys()].filter((part) => takenBy[part] === STAYS);
-  const keptTokens = sum(parts.filter((_, part) => takenBy[part] === STAYS));
+  const kept = [...parts.keys()].filter((part) => !taken[part]);
+  const keptTokens = sum(parts.filter((_, part) => !taken[part]));
   const allTokens = sum(parts);
   item.kept = kept;
   item.hidden = kept.length === 0;
@@ -134,7 +92,7 @@ function showWithout(item: WindowItem, { parts, takenBy }: StrippedParts): void 
 
 /** Whether the runs hide the item even where no message it is joined to is read with it. */
 export function isHiddenAlone(item: WindowItem, runs: readonly Stripped[]): boolean {
-  return rowParts(item.row).every(({ kind }) => runs.some((run) => item.place < run.before && matches(kind, run.kinds)));
+  return rowParts(item.row).every(({ kind }) => runs.some((run) => matches(run, item.place, kind)));
 }
 
 /**

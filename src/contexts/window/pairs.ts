@@ -1,0 +1,169 @@
+/**
+ * Index of tool results by their calls, and the parts that skip_parts takes out. A call and its
+ * results go only together. A run takes them out if it matches the call, and every result that was
+ * there when it ran. A result that arrives later follows its call, whatever its kind.
+ */
+import { isDirectiveKind } from '../../messages/directives.ts';
+import { PartRole, rowParts, type Link, type PartInfo, type Place } from '../records/message.ts';
+import { untagged } from '../records/part-tags.ts';
+import { callPartOf } from '../records/tool-calls.ts';
+import type { Stripped } from '../records/window-state.ts';
+import type { WindowItem } from './window-items.ts';
+
+/**
+ * Among the kinds of a run: it spares directives, though `tool` begins `tool_removal`. No policy
+ * has an empty kind.
+ */
+export const SPARES_DIRECTIVES = '';
+
+/** Whether the run matches a part of this kind in the message at `place`. */
+export function matches({ before, kinds }: Stripped, place: Place, kind: string): boolean {
+  if (place >= before) return false;
+  if (kinds.includes(SPARES_DIRECTIVES) && isDirectiveKind(untagged(kind))) return false;
+  return kinds.some((prefix) => prefix !== SPARES_DIRECTIVES && kind.startsWith(prefix));
+}
+
+export interface PairedMessages {
+  /** Undefined for a message outside the window. Its calls then decide nothing. */
+  itemAt(place: Place): WindowItem | undefined;
+  /** Adds the results of this message's calls to the index. Absent if it has them all. */
+  readResultsOf?(place: Place): void;
+}
+
+interface Call {
+  readonly place: Place;
+  readonly part: number;
+  readonly info: PartInfo;
+}
+
+interface Result {
+  readonly place: Place;
+  readonly kind: string;
+  /** `Link.targetPart`. */
+  readonly linkedPart: number;
+}
+
+/** The results for one call id in one message. Several of its calls may share that id. */
+interface Answers {
+  readonly byPlace: Map<Place, Result[]>;
+  /** Cache of `#isCallTaken`, by the call's part. */
+  readonly taken: Map<number, boolean>;
+}
+
+export class Pairs {
+  readonly #runs: readonly Stripped[];
+  readonly #messages: PairedMessages;
+  readonly #parts = new Map<WindowItem, readonly PartInfo[]>();
+  /** By the place of the call, and by its id. */
+  readonly #answers = new Map<Place, Map<string, Answers>>();
+
+  constructor(runs: readonly Stripped[], messages: PairedMessages) {
+    this.#runs = runs;
+    this.#messages = messages;
+  }
+
+  partsOf(item: WindowItem): readonly PartInfo[] {
+    return this.#parts.getOrInsertComputed(item, ({ row }) => rowParts(row));
+  }
+
+  add(item: WindowItem): void {
+    const { place, links } = item;
+    for (const { part, target, targetPart } of links) {
+      const info = this.partsOf(item)[part];
+      if (info === undefined) continue;
+      const { byPlace, taken } = this.#answersTo(target, info.callId);
+      byPlace.getOrInsert(place, []).push({ place, kind: info.kind, linkedPart: targetPart });
+      taken.clear();
+    }
+  }
+
+  delete(item: WindowItem): void {
+    for (const { part, target } of item.links) {
+      const { byPlace, taken } = this.#answersTo(target, this.partsOf(item)[part]?.callId ?? '');
+      byPlace.delete(item.place);
+      taken.clear();
+    }
+    for (const { taken } of this.#answers.get(item.place)?.values() ?? []) taken.clear();
+  }
+
+  /** The messages with a result for a call that the message at `place` has, or had. Ascending. */
+  resultsOf(place: Place): Place[] {
+    this.#messages.readResultsOf?.(place);
+    const answers = [...(this.#answers.get(place)?.values() ?? [])];
+    const places = new Set(answers.flatMap(({ byPlace }) => [...byPlace.keys()]));
+    return [...places].toSorted((a, b) => a - b);
+  }
+
+  /** For each part, whether it is taken out. Messages up to `leadingSeq` are never stripped. */
+  takenParts(item: WindowItem, leadingSeq: number): boolean[] {
+    const { place, links } = item;
+    const taken = this.partsOf(item).map((info, part) => {
+      if (place <= leadingSeq) return false;
+      if (info.role === PartRole.call) return this.#isCallTaken({ place, part, info });
+      return this.#runs.some((run) => matches(run, place, info.kind));
+    });
+    for (const link of links) {
+      const call = this.#callOf(item, link);
+      if (call !== null) taken[link.part] = call.place > leadingSeq && this.#isCallTaken(call);
+    }
+    return taken;
+  }
+
+  /**
+   * The messages with a call or result that would return or be taken out if the results of
+   * `leaving` gave way to those of `coming`. Leaves the index as it is.
+   */
+  changedBy(leaving: readonly WindowItem[], coming: readonly WindowItem[]): Place[] {
+    const calls = [...leaving, ...coming].flatMap((item) =>
+      item.links.flatMap((link) => this.#callOf(item, link) ?? []),
+    );
+    const before = calls.map((call) => this.#isCallTaken(call));
+    this.exchange(leaving, coming);
+    const changed = calls.filter((call, i) => this.#isCallTaken(call) !== before[i]);
+    this.exchange(coming, leaving);
+    const answers = new Set(changed.map(({ place, info }) => this.#answersTo(place, info.callId)));
+    const results = [...answers].flatMap(({ byPlace }) => [...byPlace.keys()]);
+    return [...changed.map(({ place }) => place), ...results];
+  }
+
+  exchange(leaving: readonly WindowItem[], coming: readonly WindowItem[]): void {
+    for (const item of leaving) this.delete(item);
+    for (const item of coming) this.add(item);
+  }
+
+  /** Null if the call is outside the window, or an edit has removed it. */
+  #callOf(item: WindowItem, link: Link): Call | null {
+    const caller = this.#messages.itemAt(link.target);
+    if (caller === undefined) return null;
+    const parts = this.partsOf(caller);
+    const part = callPartOf(parts, link.targetPart, this.partsOf(item)[link.part]?.callId);
+    const info = parts[part];
+    return info === undefined ? null : { place: caller.place, part, info };
+  }
+
+  #isCallTaken(call: Call): boolean {
+    const { place, part, info } = call;
+    const { taken } = this.#answersTo(place, info.callId);
+    const isTaken = taken.get(part) ?? this.#runs.some((run) => this.#takes(run, call));
+    taken.set(part, isTaken);
+    return isTaken;
+  }
+
+  #takes(run: Stripped, { place, part, info }: Call): boolean {
+    if (!matches(run, place, info.kind)) return false;
+    this.#messages.readResultsOf?.(place);
+    const caller = this.#messages.itemAt(place);
+    const parts = caller === undefined ? [] : this.partsOf(caller);
+    const savesCall = (result: Result): boolean =>
+      result.place <= run.through &&
+      !matches(run, result.place, result.kind) &&
+      callPartOf(parts, result.linkedPart, info.callId) === part;
+    const { byPlace } = this.#answersTo(place, info.callId);
+    return !byPlace.values().some((results) => results.some(savesCall));
+  }
+
+  #answersTo(place: Place, id: string): Answers {
+    const byId = this.#answers.getOrInsertComputed(place, () => new Map());
+    return byId.getOrInsertComputed(id, () => ({ byPlace: new Map(), taken: new Map() }));
+  }
+}
