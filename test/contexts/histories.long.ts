@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { ROUNDS, SEED } from '../support/seed.ts';
 import { STATES, TYPES } from './histories/commands.ts';
+import { FLOODS } from './histories/floods.ts';
 import { History, Tally } from './histories/history.ts';
 import { RELEASE } from './histories/release.ts';
 
@@ -13,6 +14,16 @@ const HISTORIES = 100 * ROUNDS;
 const STEPS = 300;
 /** These are about a whole group. */
 const WITHOUT_CONTEXT = ['archive_ack', 'archive_trim', 'archive_rewind', 'fence'];
+
+for (const [limit, flood] of Object.entries(FLOODS)) {
+  it(`applies commands after very many ${limit} as ${RELEASE} does`, async () => {
+    for (const format of flood.formats) {
+      const history = new History(SEED, { name: `TEST_SEED=${SEED}`, tally: new Tally() });
+      await history.flood(flood, format);
+      await history.play(40);
+    }
+  });
+}
 
 it(`applies random histories as ${RELEASE} does`, async (t) => {
   const tally = new Tally();

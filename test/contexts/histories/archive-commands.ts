@@ -8,7 +8,7 @@ import type {
 } from '../../../src/contexts/index.ts';
 import { FILES } from './contents.ts';
 import { released } from './release.ts';
-import { mostly, rowAt, since, type Maker, type Scene } from './scene.ts';
+import { mostly, NO_BYTES, rowAt, since, type Maker, type Scene } from './scene.ts';
 
 function ackOf(scene: Scene, context: string): ArchiveAck {
   const { dice, rows, header: own } = scene;
@@ -109,7 +109,13 @@ const salvage: Maker = (scene) => {
   const { digest = '', pagesBack = 0 } = header.cold ?? {};
   const isLost = header.lost?.isImage === true && released.isCold(header);
   const found = isLost ? rebuilt(scene) : null;
-  const next = found && released.encodeHeader(mostly(scene, found.header, header));
+  const tombstoned = { ...(found?.header ?? header), status: 'tombstoned' } as const;
+  const next =
+    found &&
+    released.encodeHeader(
+      dice.pick([found.header, found.header, found.header, header, tombstoned]),
+    );
+  const gone = imageRows(scene).filter(({ table }) => released.hasLeft(header, table));
   const isLast = dice.chance(0.6);
   return {
     type: 'salvage',
@@ -118,7 +124,7 @@ const salvage: Maker = (scene) => {
     digest,
     pagesBack,
     attempt: dice.name('attempt'),
-    gone: imageRows(scene).filter(({ table }) => released.hasLeft(header, table)),
+    gone: mostly(scene, gone, Array(1001).fill({ table: 'cut', key: 1 })),
     rows: found?.rows.slice(0, isLast ? undefined : 2) ?? [],
     header: isLast ? next : null,
     incarnation: released.incarnationOf(header),
@@ -153,7 +159,7 @@ export const ARCHIVE_COMMANDS = {
     const { dice, header } = scene;
     const from = dice.between(1, header.trimmedSeq + 1);
     const command = restoreMessagesOf(scene, [from, from + dice.between(1, 6)]);
-    const damaged = { messages: [{ seq: 1, row: new Uint8Array(1) }] };
+    const damaged = { messages: Array(dice.pick([1, 1001])).fill({ seq: 1, row: NO_BYTES }) };
     return {
       ...command,
       ...mostly<object>(scene, {}, { messages: [] }, { erasedVersion: 1 }, damaged),

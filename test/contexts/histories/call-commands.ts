@@ -86,7 +86,7 @@ function anyTurn(scene: Scene): TurnChanges {
     ifVersion: presentVersion(scene),
     arrivalVersion: mostly(scene, header.version, 0),
     replaces: dice.chance(0.8) ? open : '',
-    idempotency: anyKey(scene, 0.4),
+    idempotency: anyKey(scene, 0.6),
     put: dice.pick([null, null, null, check, anyPut(scene)]),
     edits: edits.map((edit) => ({ ...edit, ifVersion: -1, erase: mostly(scene, false, true) })),
     ...historyOf(scene),

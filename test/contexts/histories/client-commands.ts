@@ -30,7 +30,7 @@ export type Append = CommandOf<'draft_finish'>['append'];
 export function anyKey(scene: Scene, share: number): Append['idempotency'] {
   const { dice } = scene;
   if (!dice.chance(share)) return null;
-  const key = dice.chance(0.25) ? dice.pick(['k', 'l']) : dice.name('k');
+  const key = dice.chance(0.4) ? dice.pick(['k', 'l']) : dice.name('k');
   return { key, digest: new Uint8Array(mostly(scene, 16, 16, 65)).fill(dice.pick([1, 1, 2])) };
 }
 
@@ -74,8 +74,11 @@ function anyUpsert(scene: Scene): Append {
     .map((each) => (dice.chance(0.6) ? variantOf(scene, each) : each));
   const messages = [...saved, ...nextMessages(scene, dice.between(saved.length > 0 ? 0 : 1, 2))];
   if (dice.chance(0.1)) messages.reverse();
+  if (dice.chance(0.03)) messages.push(...messages);
   const rewound = dice.chance(0.1) && { rewindTo: anySeq(scene), erase: dice.chance(0.3) };
-  return { ...appendOf(scene, messages), upsert: mostly(scene, true, false), ...rewound };
+  const imported = since(scene, 5, 0.05, { imported: { createdAt: 0, updatedAt: 0 } });
+  const upsert = mostly(scene, true, false);
+  return { ...appendOf(scene, messages), upsert, ...rewound, ...imported };
 }
 
 function anyImport(scene: Scene): Append {
@@ -174,7 +177,9 @@ export const CLIENT_COMMANDS = {
     type: 'patch_message',
     context: scene.context,
     ...nameOf(scene, anySeq(scene)),
-    patchText: json(mostly<unknown>(scene, { vote: scene.dice.pick([1, 2, null]) }, [])),
+    patchText: json(
+      mostly<unknown>(scene, { vote: scene.dice.pick([1, 2, 'up', null, { by: 1 }]) }, []),
+    ),
     bytesMax: mostly(scene, 10_000, 10),
   }),
   compact: (scene) => ({
@@ -185,7 +190,7 @@ export const CLIENT_COMMANDS = {
       ...some(scene, 0, 2, () => anyMessage(scene)),
     ],
     ifVersion: anyVersion(scene),
-    keepFromSeq: scene.dice.chance(0.3) ? 0 : anySeq(scene),
+    keepFromSeq: scene.dice.chance(0.3) ? 0 : mostly(scene, anySeq(scene), 1e6),
     claim: scene.dice.chance(scene.header.claim === null ? 0.05 : 0.7) ? anyToken(scene) : null,
   }),
   claim: (scene) => ({

@@ -86,7 +86,7 @@ export const STATES = {
   active: { holds: (scene) => isHot(scene) && scene.header.status === 'active', usual: WRITES },
   tombstoned: {
     holds: ({ header }) => header.status === 'tombstoned',
-    usual: { undelete: 6, purge: 1, erase_author: 2, model_call: 1, call_end: 1, append: 1 },
+    usual: { undelete: 6, purge: 1, erase_author: 2, call_end: 1, draft_add: 1 },
   },
   purged: {
     holds: ({ header }) => header.status === 'purged',
@@ -140,6 +140,19 @@ export const STATES = {
   drafting: {
     holds: (scene) => isHot(scene) && draftsOf(scene).open.length > 0,
     usual: { call_end: 35, draft_add: 10, draft_finish: 8, draft_end: 5, draft_stop: 2 },
+  },
+  'owned by its first speaker': {
+    holds: ({ config }) => config.ownership?.basis === 'first' && config.ownership.owner !== '',
+    usual: { purge_owned: 1 },
+  },
+  'owned by a guess': {
+    holds: ({ config }) => config.ownership?.basis === 'history',
+    usual: { repeat_history: 3, patch_message: 5, put: 5 },
+  },
+  unowned: {
+    holds: (scene) =>
+      isHot(scene) && scene.config.ownership?.owner === '' && !scene.config.ownership.hasAuthors,
+    usual: { repeat_history: 4 },
   },
   room: {
     holds: (scene) => isHot(scene) && scene.config.ownership?.hasAuthors === true,

@@ -115,7 +115,7 @@ export function variantOf(scene: Scene, before: NewMessage): NewMessage {
   };
   return dice.pick<() => NewMessage>([
     () => before,
-    () => ({ ...before, metadataText: json({ vote: dice.between(0, 2) }) }),
+    () => ({ ...before, metadataText: json({ vote: dice.pick([0, 1, 'down']) }) }),
     () => withParts(parts.map(({ type, ...fields }) => ({ ...fields, type }))),
     () => withParts(parts.map(changed)),
     () => withParts(parts.map(changed)),

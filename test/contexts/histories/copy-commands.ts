@@ -1,5 +1,12 @@
 /** Random steps of forks, and of restores from backups. */
-import type { Command, CommandOf, Rows, StoredRow, Table } from '../../../src/contexts/index.ts';
+import type {
+  Command,
+  CommandOf,
+  ContextHeader,
+  Rows,
+  StoredRow,
+  Table,
+} from '../../../src/contexts/index.ts';
 import { anyMetadata } from './contents.ts';
 import { released } from './release.ts';
 import { mostly, NO_BYTES, since, type Maker, type Scene } from './scene.ts';
@@ -36,7 +43,9 @@ const copy: Maker = (scene) => {
   if ('ok' in command) return { type: 'cancel_copy', context };
   const part = { rows: command.rows.slice(0, command.rows.length >> 1), isLast: false };
   const plan = command.plan && { ...command.plan, config: { ...config, tokenBudget: 0 } };
-  const invalid = mostly<object>(scene, {}, { rows: [NO_BYTES] }, { plan });
+  const window = command.plan && { ...command.plan.window, replacementCount: 1 };
+  const lacksRow = { plan: command.plan && { ...command.plan, window, replacement: [NO_BYTES] } };
+  const invalid = mostly<object>(scene, {}, { rows: [NO_BYTES] }, { plan }, lacksRow);
   return { ...command, ...(dice.chance(0.4) && part), ...invalid };
 };
 
@@ -73,17 +82,42 @@ const restore: Maker = (scene) => {
     type: 'restore',
     context,
     source: backup.source,
-    run: mostly(scene, dice.between(1, 1e9), header.restored?.run ?? 0),
+    run: (dice.chance(0.1) && header.restored?.run) || dice.between(1, 1e9),
     isFirst: mostly(scene, isFirst, false),
     rows,
     last: isLast ? last : null,
     ...(isFirst && since(scene, 6, 0.9, { config: rowOf('config') })),
   };
-  const lacking = dice.pick(['message', 'replacement', 'summary']);
-  const incomplete = { rows: rows.filter(({ table }) => table !== lacking) };
-  const damaged = { rows: [{ table: 'message', key: 1, value: NO_BYTES }] };
-  return { ...step, ...(isLast && mostly<object>(scene, {}, incomplete, damaged)) };
+  return isLast && dice.chance(0.15) ? damaged(scene, step) : step;
 };
+
+/** A last step that lacks rows, or has an invalid row or header. */
+function damaged({ dice }: Scene, step: CommandOf<'restore'>): CommandOf<'restore'> {
+  const { rows, last } = step;
+  const saved = released.decodeHeader(last?.header);
+  if (last === null || saved === null) return step;
+  const without = (name: Table) => ({ rows: rows.filter(({ table }) => table !== name) });
+  const withHeader = (change: Partial<ContextHeader>) => ({
+    last: { ...last, header: released.encodeHeader({ ...saved, ...change }) },
+  });
+  const cost = (key: number) => ({ table: 'cost', key, value: NO_BYTES }) as const;
+  const change = dice.pick<Partial<typeof step>>([
+    without('message'),
+    without('replacement'),
+    withHeader({
+      summary: { isBehind: false, next: { end: released.logPointAt(1), isReady: true } },
+    }),
+    withHeader({ window: { ...saved.window, replacementVersion: 999, replacementCount: 1 } }),
+    withHeader({ status: 'purged' }),
+    withHeader({ calibration: 0 }),
+    withHeader({ leadingSeq: saved.lastSeq + 1 }),
+    withHeader({ changeIndex: 1, hasOwnId: dice.chance(0.5) }),
+    { rows: [{ table: 'message', key: 1, value: NO_BYTES }] },
+    { rows: [cost(Number.MAX_SAFE_INTEGER)] },
+    { rows: Array(released.RESTORE_ROWS_MAX + 1).fill(cost(1)) },
+  ]);
+  return { ...step, ...change };
+}
 
 export const COPY_COMMANDS = {
   copy,

@@ -6,20 +6,30 @@ import { groupOf } from '../../../src/base/context-id.ts';
 import type { Command, Reply } from '../../../src/contexts/index.ts';
 import { Dice } from '../../providers/simulation/dice.ts';
 import { restoreMessagesOf } from './archive-commands.ts';
-import { CALL_COMMANDS, draftsOf } from './call-commands.ts';
-import { attachOf, CLIENT_COMMANDS } from './client-commands.ts';
+import { draftsOf } from './call-commands.ts';
+import { attachOf } from './client-commands.ts';
 import { firstFormatOf, MAKERS, statesOf, TYPES } from './commands.ts';
 import { FILES } from './contents.ts';
 import { takeBackup } from './copy-commands.ts';
+import type { Flood } from './floods.ts';
 import { LAST_FORMAT, released } from './release.ts';
 import { GROUP, ReleaseError, Replicas, show } from './replicas.ts';
 import { Archive, type Habits, type Scene, type Type } from './scene.ts';
 
 const IDS = Array.from({ length: 2000 }, (_, i) => `c${i}`).filter((id) => groupOf(id) === GROUP);
-const WITH_ORIGIN = new Set([
-  ...Object.keys({ ...CLIENT_COMMANDS, ...CALL_COMMANDS }),
+const WITH_ORIGIN = new Set<Type>([
+  'put',
+  'append',
+  'edit',
+  'patch_message',
+  'compact',
   'copy',
-  'purge',
+  'repeat_history',
+  'draft_open',
+  'draft_finish',
+  'model_call',
+  'call_begin',
+  'call_end',
 ]);
 const RARE_STATES = new Set([
   'expired',
@@ -50,11 +60,11 @@ interface Proposal {
 }
 
 export class History {
-  readonly dice: Dice;
-  readonly contexts: string[];
+  readonly #dice: Dice;
+  readonly #contexts: string[];
   /** The format of the cluster. */
-  format: number;
-  nowMs = 1_700_000_000_000;
+  #format: number;
+  #nowMs = 1_700_000_000_000;
   readonly #name: string;
   readonly #tally: Tally;
   readonly #replicas: Replicas;
@@ -67,17 +77,24 @@ export class History {
   readonly #earlier: Proposal[] = [];
 
   constructor(seed: number, { name, tally }: { name: string; tally: Tally }) {
-    const dice = (this.dice = new Dice(seed));
+    const dice = (this.#dice = new Dice(seed));
     this.#name = name;
     this.#tally = tally;
     const tenant = dice.pick(['', '', 'acme']);
-    this.contexts = ['c', ...IDS.slice(0, 2)].map((id) => released.storedId(tenant, id));
-    this.#replicas = new Replicas(dice, this.contexts);
-    this.format = dice.pick([dice.between(1, LAST_FORMAT), dice.between(7, 10), LAST_FORMAT]);
+    this.#contexts = ['c', ...IDS.slice(0, 2)].map((id) => released.storedId(tenant, id));
+    this.#replicas = new Replicas(dice, this.#contexts);
+    this.#format = dice.pick([dice.between(1, LAST_FORMAT), dice.between(7, 10), LAST_FORMAT]);
     this.#rise = dice.pick([0, 0.01, 0.03]);
     this.#liking = new Map(TYPES.map((type) => [type, dice.pick([0.2, 1, 1, 3])]));
     this.#habits = {
-      people: dice.pick([[''], ['ada'], ['', 'ada'], ['ada', 'bob'], ['', '', 'ada', 'bob', 'cy']]),
+      people: dice.pick([
+        [''],
+        ['ada'],
+        ['', 'ada'],
+        ['', '', '', '', 'ada', 'bob'],
+        ['ada', 'bob'],
+        ['', '', 'ada', 'bob', 'cy'],
+      ]),
       ids: dice.pick([0, 0, 0.5, 1]),
       tools: dice.pick([0, 0.3, 0.8]),
       files: dice.pick([0, 0, 0.15]),
@@ -85,8 +102,9 @@ export class History {
     };
   }
 
-  scene(context: string, format = this.format): Scene {
-    const { dice, contexts, nowMs } = this;
+  #scene(context: string, format = this.#format): Scene {
+    const dice = this.#dice;
+    const nowMs = this.#nowMs;
     const { rows } = this.#replicas;
     return {
       dice,
@@ -94,11 +112,11 @@ export class History {
       archive: this.#archive,
       rows,
       rowsOf: (id) => this.#replicas.rowsOf(id),
-      contexts,
+      contexts: this.#contexts,
       context,
       header: rows.header(context) ?? released.newHeader(nowMs),
       config: rows.config(context) ?? released.DEFAULT_CONFIG,
-      person: this.format >= 9 ? dice.pick(this.#habits.people) : '',
+      person: this.#format >= 9 ? dice.pick(this.#habits.people) : '',
       nowMs,
       format,
     };
@@ -113,78 +131,92 @@ export class History {
     }
   }
 
+  /** Applies the commands of a flood, and tries all commands on its result. */
+  async flood({ commands }: Flood, format: number): Promise<void> {
+    const context = (this.#contexts[0] = 'c');
+    this.#format = format;
+    for (const command of commands(() => this.#scene(context))) {
+      this.#nowMs += 400;
+      await this.#propose(command);
+    }
+    for (let round = 0; round < 4; round++) this.#probe(this.#scene(context), 1);
+  }
+
   async #step(): Promise<void> {
-    const { dice, contexts } = this;
+    const dice = this.#dice;
+    const contexts = this.#contexts;
     if (dice.chance(this.#rise))
-      this.format = Math.min(LAST_FORMAT, this.format + dice.pick([1, 1, 3]));
-    this.nowMs += dice.chance(0.04) ? dice.pick([70_000, 4e6, 3 * DAY_MS]) : dice.between(0, 900);
+      this.#format = Math.min(LAST_FORMAT, this.#format + dice.pick([1, 1, 3]));
+    this.#nowMs += dice.chance(0.04) ? dice.pick([70_000, 4e6, 3 * DAY_MS]) : dice.between(0, 900);
     const context = dice.pick(dice.chance(0.5) ? contexts.slice(0, 1) : contexts);
-    const scene = this.scene(context);
+    const scene = this.#scene(context);
     if (dice.chance(0.03)) takeBackup(scene);
-    this.#probe(scene);
+    this.#probe(scene, this.#probedShare(scene));
     if (dice.chance(0.04) && this.#earlier.length > 0)
       await this.#send(dice.pick(this.#earlier.slice(-12)));
-    else if (dice.chance(0.012) && this.format >= 8) await this.cool(context);
-    else if (dice.chance(0.003)) await this.bury(context);
+    else if (dice.chance(0.012) && this.#format >= 8) await this.#cool(context);
+    else if (dice.chance(0.003)) await this.#bury(context);
     else if (dice.chance(0.02) && this.#isSpent(scene)) this.#replace(context);
-    else await this.run(this.#chooseType(scene), context);
+    else await this.#run(this.#chooseType(scene), context);
   }
 
   /** Makes a command of this type, and sends it now or later. */
-  async run(type: Type, context: string): Promise<void> {
-    const { dice } = this;
-    const older = dice.between(Math.min(firstFormatOf(type), this.format), this.format);
-    const format = dice.chance(0.05) ? older : this.format;
-    const scene = this.scene(context, format);
+  async #run(type: Type, context: string): Promise<void> {
+    const dice = this.#dice;
+    const older = dice.between(Math.min(firstFormatOf(type), this.#format), this.#format);
+    const format = dice.chance(0.05) ? older : this.#format;
+    const scene = this.#scene(context, format);
     const proposal = { command: this.#withRequest(scene, MAKERS[type](scene)), format };
     // A late `purge_done` could end a later purge, whose rows are still there.
     const mayBeLate = proposal.command.type !== 'purge_done';
     if (mayBeLate) this.#earlier.push(proposal);
-    if (!mayBeLate || dice.chance(0.97)) await this.propose(proposal.command, format);
+    if (mayBeLate && dice.chance(0.03)) return;
+    await this.#propose(proposal.command, format);
+    // Its answer was lost.
+    if (dice.chance(0.03)) await this.#send(proposal);
   }
 
   /** Sends a command, and again after fetching what it needs. */
-  async propose(command: Command, format = this.format): Promise<Reply> {
+  async #propose(command: Command, format = this.#format): Promise<Reply> {
     let reply = await this.#send({ command, format });
-    for (let attempt = 0; attempt < 4 && !reply.ok && this.dice.chance(0.85); attempt++) {
-      const remedies = this.#remediesOf(this.scene(command.context), reply);
+    for (let attempt = 0; attempt < 4 && !reply.ok && this.#dice.chance(0.85); attempt++) {
+      const remedies = this.#remediesOf(this.#scene(command.context), reply);
       if (remedies.length === 0) break;
-      for (const remedy of remedies) await this.#send({ command: remedy, format: this.format });
+      for (const remedy of remedies) await this.#send({ command: remedy, format: this.#format });
       reply = await this.#send({ command, format });
     }
     return reply;
   }
 
   /** Ends the work on a context, and begins to move it to the archive. */
-  async cool(context: string): Promise<void> {
+  async #cool(context: string): Promise<void> {
     for (let round = 0; round < 2; round++) {
-      this.nowMs += 70_000;
-      const { open, ended } = draftsOf(this.scene(context));
+      this.#nowMs += 70_000;
+      const { open, ended } = draftsOf(this.#scene(context));
       for (const draft of [...open, ...ended])
-        await this.propose({ type: 'draft_end', context, draft, reason: 'expired' });
+        await this.#propose({ type: 'draft_end', context, draft, reason: 'expired' });
     }
-    const erasure: Type[] = this.scene(context).header.erasing ? ['erase_rows', 'erase_done'] : [];
-    const acks: Type[] = this.format >= 9 ? ['archive_ack', 'archive_trim'] : ['ack_archived'];
-    for (const type of [...erasure, ...acks, 'cool_begin'] as const) await this.run(type, context);
+    const erasure: Type[] = this.#scene(context).header.erasing ? ['erase_rows', 'erase_done'] : [];
+    const acks: Type[] = this.#format >= 9 ? ['archive_ack', 'archive_trim'] : ['ack_archived'];
+    for (const type of [...erasure, ...acks, 'cool_begin'] as const) await this.#run(type, context);
   }
 
   /** Takes a context through all stages of a purge. */
-  async bury(context: string): Promise<void> {
-    const stages = ['own_id', 'purge', 'purge_step', 'purge_done', 'forget'] as const;
-    for (const type of stages.filter((each) => firstFormatOf(each) <= this.format)) {
-      if (type === 'forget') this.nowMs += 3 * DAY_MS;
-      await this.run(type, context);
+  async #bury(context: string): Promise<void> {
+    const stages = ['own_id', 'purge', 'purge_step', 'purge_done', 'purge', 'forget'] as const;
+    for (const type of stages.filter((each) => firstFormatOf(each) <= this.#format)) {
+      if (type === 'forget') this.#nowMs += 3 * DAY_MS;
+      await this.#run(type, context);
     }
   }
 
   /** Compares commands without applying them, so that a rare state meets many before it ends. */
-  #probe(scene: Scene): void {
+  #probe(scene: Scene, share: number): void {
     const states = statesOf(scene).map(([name]) => name);
-    const share = states.some((state) => RARE_STATES.has(state)) ? 0.08 : 0.01;
-    for (const type of this.#knownTypes().filter(() => this.dice.chance(share))) {
+    for (const type of this.#knownTypes().filter(() => this.#dice.chance(share))) {
       const proposal = {
         command: this.#withRequest(scene, MAKERS[type](scene)),
-        format: this.format,
+        format: this.#format,
       };
       try {
         this.#replicas.probe(this.#encode(proposal));
@@ -195,8 +227,12 @@ export class History {
     }
   }
 
+  #probedShare(scene: Scene): number {
+    return statesOf(scene).some(([state]) => RARE_STATES.has(state)) ? 0.08 : 0.01;
+  }
+
   #knownTypes(): Type[] {
-    return TYPES.filter((type) => firstFormatOf(type) <= this.format);
+    return TYPES.filter((type) => firstFormatOf(type) <= this.#format);
   }
 
   #remediesOf(scene: Scene, reply: Reply): Command[] {
@@ -204,13 +240,13 @@ export class History {
     if (reply.code === 'image_needed') return [MAKERS.thaw(scene)];
     if (reply.code === 'attachment_missing') return FILES.map((file) => attachOf(scene, file));
     if (reply.code !== 'rows_needed' || reply.isLost === true) return [];
-    const isPostponed = reply.isOptional === true && this.dice.chance(0.3);
+    const isPostponed = reply.isOptional === true && this.#dice.chance(0.3);
     return [restoreMessagesOf(scene, isPostponed ? [] : reply.ranges)];
   }
 
   /** Mostly a command that is usual in the context's state, else any. */
   #chooseType(scene: Scene): Type {
-    const { dice } = this;
+    const dice = this.#dice;
     const known = this.#knownTypes();
     const states = statesOf(scene);
     const isActive = states.some(([name]) => name === 'active');
@@ -223,33 +259,37 @@ export class History {
 
   /** Whether the context may never be active again. */
   #isSpent({ header }: Scene): boolean {
-    return header.status !== 'active' || header.lost !== undefined || this.dice.chance(0.1);
+    return header.status !== 'active' || header.lost !== undefined || this.#dice.chance(0.1);
   }
 
   #replace(context: string): void {
     const tenant = released.tenantOf(context);
     const unused = IDS.map((id) => released.storedId(tenant, id)).find(
-      (id) => !this.contexts.includes(id) && this.#replicas.rows.header(id) === undefined,
+      (id) => !this.#contexts.includes(id) && this.#replicas.rows.header(id) === undefined,
     );
-    this.contexts[this.contexts.indexOf(context)] = unused ?? context;
+    this.#contexts[this.#contexts.indexOf(context)] = unused ?? context;
   }
 
   /** Adds the origin and the incarnation. */
   #withRequest({ dice, person, nowMs, header }: Scene, command: Command): Command {
-    const hasOrigin = this.format >= 9 && WITH_ORIGIN.has(command.type) && dice.chance(0.95);
+    const hasOrigin = this.#format >= 9 && WITH_ORIGIN.has(command.type) && dice.chance(0.95);
     const beganAt = dice.chance(0.05) ? nowMs - DAY_MS : nowMs;
     const incarnation = dice.chance(0.9) ? released.incarnationOf(header) : 1;
     return {
       ...(dice.chance(0.1) && { incarnation }),
       ...command,
+      ...(dice.chance(0.002) && { context: 'x'.repeat(257) }),
       ...(hasOrigin && { origin: { person, beganAt } }),
     };
   }
 
   #encode({ command, format }: Proposal): Uint8Array {
     const data = released.encodeCommand(command, format);
-    // The clock of a new leader may be behind.
-    released.setStamp(data, this.dice.chance(0.02) ? this.nowMs - 5000 : this.nowMs);
+    // The clock of a new leader may be wrong.
+    released.setStamp(
+      data,
+      this.#dice.chance(0.02) ? this.#dice.pick([this.#nowMs - 5000, 9e15]) : this.#nowMs,
+    );
     return data;
   }
 
@@ -265,7 +305,7 @@ export class History {
   async #send(proposal: Proposal): Promise<Reply> {
     const { command } = proposal;
     const tally = this.#tally;
-    const states = statesOf(this.scene(command.context)).map(([name]) => name);
+    const states = statesOf(this.#scene(command.context)).map(([name]) => name);
     const { reply, writes } = await this.#replicas.apply(this.#encode(proposal)).catch((error) => {
       this.#report(error, proposal, states);
       throw error;

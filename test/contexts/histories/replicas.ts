@@ -172,8 +172,7 @@ export class Replicas {
     // As after a restart or a snapshot.
     if (dice.chance(0.03)) machine.restored(GROUP);
     if (dice.chance(0.3)) this.probe(data);
-    if (dice.chance(0.2))
-      this.#compare('the leader', (replica) => ({ reply: replica.machine.screen(GROUP, data) }));
+    if (dice.chance(0.2)) this.#screen(data);
     if (dice.chance(0.5)) {
       const loaded = Promise.withResolvers<void>();
       if (!machine.prepare(GROUP, entry, loaded.resolve)) await loaded.promise;
@@ -182,6 +181,13 @@ export class Replicas {
     for (const context of this.#contexts.filter(() => dice.chance(0.2)))
       this.#compare(`the cache of ${context}`, (replica) => replica.cached(context));
     return applied;
+  }
+
+  #screen(data: Uint8Array): void {
+    const reply = inRelease(() => this.#old.machine.screen(GROUP, data));
+    // Only leaders of the release keep to a fence that is not final.
+    if (reply?.ok === false && reply.code === 'write_fenced') return;
+    this.#compare('the leader', (replica) => ({ reply: replica.machine.screen(GROUP, data) }));
   }
 
   #compare<T extends Record<string, unknown>>(place: string, read: (replica: Replica) => T): T {
