@@ -17,7 +17,7 @@ import { apply } from '../../src/contexts/index.ts';
 type Change = { readonly [Field in keyof ContextHeader]?: unknown };
 
 const { head } = created();
-const NOW = 1_000_000;
+const NOW = head.updatedAt + 1_000_000;
 const ARCHIVED = { archivedSeq: 1000, archivedVersion: 9, archivedRevision: 2 };
 const ACK: ArchiveAck = { context: 'c', upto: 1000, version: 9, configRevision: 2 };
 const headerWith = (change: Change = {}) =>
