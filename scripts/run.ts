@@ -14,8 +14,8 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
     path: '../bench/programs',
     names: [
-      'call-cpu',
       'cost',
+      'cpu',
       'gateway',
       'live',
       'manual',

@@ -5,17 +5,27 @@ import type * as Sdk from '../../sdk/src/index.ts';
 import type { Application, Connection } from './types.ts';
 import { batches, BUDGET_TOKENS, Workload, type ChatMessage } from './workload.ts';
 
-const SETTINGS = {
+export const TURN_SETTINGS = {
   token_budget: BUDGET_TOKENS,
   trigger_ratio: 1,
   policy: { strategy: 'last_n', config: { limit: 2000, target_ratio: 0.5 } },
 } as const;
 
+const WIDE_SETTINGS = {
+  token_budget: 1_000_000,
+  policy: { strategy: 'last_n', config: { limit: 400 } },
+};
+
 export function loadSdk(root: string): Promise<typeof Sdk> {
   return import(pathToFileURL(join(root, 'sdk/src/index.ts')).href);
 }
 
-function toParts({ role, content, tool_calls, tool_call_id }: ChatMessage): Sdk.MessageInput {
+export function toParts({
+  role,
+  content,
+  tool_calls,
+  tool_call_id,
+}: ChatMessage): Sdk.MessageInput {
   if (tool_call_id) return { role, parts: [{ type: 'tool_result', tool_call_id, content }] };
   const calls = tool_calls?.map(({ id, function: { name, arguments: json } }) => ({
     type: 'tool_call',
@@ -40,7 +50,10 @@ export async function turns(connection: Connection): Promise<Application> {
   const client = (await loadSdk(connection.root)).createClient({ baseUrl: connection.urls });
   const workload = new Workload(connection.messageBytes);
   const question = (): Sdk.MessageInput => toParts(workload.question());
-  const hasWindow = await appendsWithWindow(client.context('bench-probe', SETTINGS), question());
+  const hasWindow = await appendsWithWindow(
+    client.context('bench-probe', TURN_SETTINGS),
+    question(),
+  );
   const ask = async (chat: Sdk.Context): Promise<Sdk.ProviderWindow> => {
     if (hasWindow) return (await chat.append(question(), { window: { for: 'openai' } })).window;
     const window = await chat.window({ for: 'openai' });
@@ -52,7 +65,7 @@ export async function turns(connection: Connection): Promise<Application> {
       'Windows fill 50 to 100% of the budget.' +
       (hasWindow ? '' : ' This version reads the window in a call of its own.'),
     async fill(id, length) {
-      const chat = client.context(id, SETTINGS);
+      const chat = client.context(id, TURN_SETTINGS);
       for (const batch of batches(workload.history(length))) await chat.append(batch.map(toParts));
     },
     async perform(id) {
@@ -64,9 +77,12 @@ export async function turns(connection: Connection): Promise<Application> {
   };
 }
 
-/** Creates a context whose window is cut only by a limit of 400 messages. */
-export async function createContext(client: Sdk.Client, id: string): Promise<Sdk.Context> {
-  const body = { token_budget: 1_000_000, policy: { strategy: 'last_n', config: { limit: 400 } } };
+/** By default, its window is cut only by a limit of 400 messages. */
+export async function createContext(
+  client: Sdk.Client,
+  id: string,
+  body: object = WIDE_SETTINGS,
+): Promise<Sdk.Context> {
   await client.request({ method: 'PUT', path: `/contexts/${id}`, body });
   return client.context(id);
 }

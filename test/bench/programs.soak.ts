@@ -19,8 +19,8 @@ const PEAK = 'peak --runs 1 --warmup 0.1 --capacity 0.1 --peak 0.5 --after 0.5 -
 
 /** Commands, and what each prints near its end. */
 const RUNS: Readonly<Record<string, RegExp>> = {
-  'call-cpu --against . --warm-calls 1 --calls 1 --runs 2': /application's( \| [\d.]+ \(.*?){3}/,
   'cost chats.jsonl --budget 4000 --kept 1000': /\| The newest that fit \| \d/,
+  'cpu --against . --warmup 0.1 --seconds 0.1 --runs 2': /app-url( \| [\d.]+ \(.*?){3}/,
   'manual peak,failover,size,disk --quick': /Timely[^]*Failover[^]*Memory[^]*screenshot \| \d/,
   'manual online --quick': /SIGTERM: all readers back, s \| \d[^]*Lost frames \| 0 /,
   'online --people 12 --runs 2 --seconds 0.2': /p99, ms \| [\d.]+ \([^]*Lost frames \| 0 /,
