@@ -6,7 +6,7 @@ import { compactionDue, needsCompaction, triggerTokens } from '../records/budget
 import { paceAfter } from '../window/cache-cuts.ts';
 import { encodeUtf8, equalBytes, textOf } from '../../base/codec.ts';
 import { isObject, mergePatch, parseOr, valueEnd } from '../../base/json.ts';
-import type { CommandOf } from '../records/commands.ts';
+import { removalOf, type CommandOf } from '../records/commands.ts';
 import { cutWindow, isFull, needsTexts, removeLateResults, SHRUNK_BYTES_STEP } from '../window/cut-window.ts';
 import type { CutInput, CutWindow } from '../window/cut-window.ts';
 import { incarnationOf, type ContextHeader } from '../records/context-record.ts';
@@ -25,7 +25,7 @@ import { encodeMessageRow, messageOf, validMessages } from '../records/message.t
 import type { Link, NewMessage, Place } from '../records/message.ts';
 import { idsOf, indexedSeq, seqOfId } from '../records/message-ids.ts';
 import { refuse, windowEvent } from '../records/outcome.ts';
-import type { Reply, Target } from '../records/outcome.ts';
+import type { Refusal, Reply, Target } from '../records/outcome.ts';
 import { currentMessage, Removals } from '../records/past-messages.ts';
 import { isByPolicy, isRefillDue, refill } from '../window/refill.ts';
 import { rowsNeeded } from './restore-messages.ts';
@@ -138,8 +138,24 @@ function numbered(placed: readonly (Placed | null)[], { lastSeq, version }: Cont
   return placed.map((place) => place ?? { seq: lastSeq + ++added, version: version + added });
 }
 
+/** An edit as a step. `isFollowed`: by another edit or an append, which runs the policy. */
+export type EditStep = CommandOf<'edit'> & { readonly isFollowed?: boolean };
+
+/** Removes these messages as steps of the command, in this order. Skips those that are not current. */
+export function removeEach(tx: Transaction, seqs: readonly number[]): Refusal | null {
+  const { rows, context, header } = tx.target();
+  const removals = new Removals(rows, context);
+  const current = seqs.filter((seq) => seq > 0 && seq <= header.lastSeq && removals.versionOf(seq) === 0);
+  for (const seq of seqs) {
+    const step: EditStep = { type: 'edit', context, ...removalOf(seq), isFollowed: seq !== current.at(-1) };
+    const reply = tx.step(step);
+    if (!reply.ok && reply.code !== 'message_not_found') return reply;
+  }
+  return null;
+}
+
 /** Replaces or removes one message. */
-export function edit(tx: Transaction, command: CommandOf<'edit'>): Reply {
+export function edit(tx: Transaction, command: EditStep): Reply {
   const target = tx.target();
   const { rows, context, header, config } = target;
   const { idText, message, model, ifVersion } = command;
@@ -163,13 +179,13 @@ export function edit(tx: Transaction, command: CommandOf<'edit'>): Reply {
   // A message that was removed before can still be erased.
   if (changed === null && !(erases && new Removals(rows, context).versionOf(seq) > 0)) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   if (erases) eraseMessage(tx, seq);
-  if (changed === 'content') {
+  if (changed === 'content' && !(command.isFollowed === true && tx.has('oneCutPerCommand'))) {
     const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header });
     return cut.ok ? reply() : cut;
   }
   // A cut may be due, for example after new settings. It waits for the next message.
   const { header: after } = tx.target();
-  if (after.version !== header.version) tx.emit(windowEvent(context, after, config, true));
+  if (after.version !== header.version) tx.emit(windowEvent(context, after, config, changed !== 'content' || needsCompaction(config, header.window.tokens, header)));
   return reply();
 }
 

@@ -18,13 +18,7 @@ import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
 import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
-import {
-  removalOf,
-  rewindOf,
-  type Command,
-  type CommandOf,
-  type TurnChanges,
-} from '../records/commands.ts';
+import { rewindOf, type Command, type CommandOf, type TurnChanges } from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import { copiesWrite } from '../records/turns/copies.ts';
@@ -45,6 +39,7 @@ import { CostRows, resultOf, withResult } from '../records/calls/model-calls.ts'
 import { refuse, type Refusal, type Reply, type Target } from '../records/outcome.ts';
 import { callerIn, callerOf } from '../records/people/callers.ts';
 import { windowNow } from '../records/window-history.ts';
+import { removeEach, type EditStep } from './append.ts';
 import { withAuthorsOfCopies } from './people/original-authors.ts';
 import { withAskersOfDraft } from './people/unfinished-answers.ts';
 import { rowsNeeded } from './restore-messages.ts';
@@ -215,7 +210,11 @@ function stepsOf({ context, format }: Transaction, { put, edits, append }: TurnC
   // A `put` without settings only carries the expected revision. `staleRefusal` has checked that.
   const skipsPut = hasRule(format, 'checkedPlans') && Object.keys(put?.settings ?? {}).length === 0;
   if (put !== null && !skipsPut) steps.push({ type: 'put', context, ...put });
-  for (const edit of edits) steps.push({ type: 'edit', context, ...edit });
+  for (const [i, edit] of edits.entries()) {
+    const isFollowed = append !== null || i < edits.length - 1;
+    const step: EditStep = { type: 'edit', context, ...edit, isFollowed };
+    steps.push(step);
+  }
   if (append !== null) steps.push({ type: 'append', context, ...append });
   return steps;
 }
@@ -329,11 +328,9 @@ function takeBackQuestion(
     keepReturned(tx, fromSeq);
     return null;
   }
-  for (let seq = toSeq; seq >= fromSeq && seq > toSeq - MESSAGES_MAX; seq--) {
-    const reply = tx.step({ type: 'edit', context, ...removalOf(seq) });
-    if (!reply.ok && reply.code !== 'message_not_found') return reply;
-  }
-  return null;
+  const length = Math.min(toSeq - fromSeq + 1, MESSAGES_MAX);
+  const newestFirst = Array.from({ length }, (_, i) => toSeq - i);
+  return removeEach(tx, newestFirst);
 }
 
 /**

@@ -15,7 +15,7 @@ import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, Role
 import type { MessageRow, NewMessage, Place } from '../records/message.ts';
 import { idsOf } from '../records/message-ids.ts';
 import type { ContextEvent, Target } from '../records/outcome.ts';
-import { PartialWindow, readFloor } from '../window/partial-window.ts';
+import { newestFirst, PartialWindow } from '../window/partial-window.ts';
 import { currentMessage, messageAt, Removals, sharingRow } from '../records/past-messages.ts';
 import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
 import { leftPrompt, type ChangedWindow, type Recount } from '../window/recount.ts';
@@ -36,6 +36,8 @@ import type { Transaction } from './transaction.ts';
 
 /** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
 const REOPENED_MAX = 256;
+/** Messages that the edits of one command read to learn whether the window still has its floor. */
+const FLOOR_READS_MAX = 8192;
 const NO_REPLACEMENT = { replacementVersion: 0, replacementCount: 0, replacementFirst: 0, replacementExcluded: [] };
 
 /** What an edit has changed. `metadata`: nothing that a model reads. Null: there is no such message. */
@@ -211,7 +213,7 @@ function change(tx: Transaction, target: Target, { kind, range: [fromSeq, toSeq]
   const { cutTokens = 0, refilledVersion = 0, since: rulesSince = 0 } = header.rules ?? {};
   // A rewind may take back a refill, or return to a window without a floor.
   const isTakenBack = since > 0 && since <= Math.max(refilledVersion, rulesSince);
-  const needsRefill = cutTokens > 0 && (isTakenBack || (was !== undefined && leavesFloorCut(target, after, { seq: fromSeq, was, isRemoved: kind === 'removed', window })));
+  const needsRefill = cutTokens > 0 && (isTakenBack || (was !== undefined && leavesFloorCut(tx, target, after, { seq: fromSeq, was, isRemoved: kind === 'removed', window })));
   tx.write([{ table: 'cut', context, key: cutCount, value: encodeCut(record) }, ...(losesNext ? [nextWrite(context, null)] : [])]);
   tx.setHeader({
     ...(needsRefill ? withRules(kept, REFILL_DUE) : kept),
@@ -237,15 +239,24 @@ function withValidSummary(target: Target, window: WindowState, change: LogPoint 
 }
 
 /** Whether the newest question or step is now one that a cut has dropped. `window`: after the edit. */
-function leavesFloorCut({ context, header }: Target, after: Pick<Rows, 'get'>, { seq, was, isRemoved, window }: { seq: number; was: MessageRow; isRemoved: boolean; window: WindowState }): boolean {
+function leavesFloorCut({ recount }: Transaction, { context, header, format }: Target, after: Pick<Rows, 'get'>, { seq, was, isRemoved, window }: { seq: number; was: MessageRow; isRemoved: boolean; window: WindowState }): boolean {
   const source = new RowSource(after, context);
   const now = isRemoved ? null : source.message(seq);
   // Most edits keep the kind of their message, and must not pay for reading the turn.
   if (now !== null && isQuestion(now) === isQuestion(was) && isOfModel(now) === isOfModel(was)) return false;
-  const { question, step, isStepEarlier } = readFloor(source, window, header.lastSeq);
-  if (!inWindow(header.window, seq)) return now !== null && isQuestion(now) && seq > question;
-  if (isQuestion(was)) return question === 0;
-  return isOfModel(was) && (step.length === 0 || isStepEarlier) && question > 0 && !inWindow(header.window, question + 1);
+  const isInWindow = inWindow(header.window, seq);
+  const isOfFloor = (row: MessageRow): boolean => isQuestion(row) || isOfModel(row);
+  if (isInWindow ? !isOfFloor(was) : now === null || !isQuestion(now)) return false;
+  // A refill finds out for itself, once for all edits.
+  if (hasRule(format, 'oneCutPerCommand') && recount.floorReads > FLOOR_READS_MAX) return true;
+  const isSought = isInWindow && isOfModel(was) ? isOfFloor : isQuestion;
+  const newest = newestFirst(source, window, header.lastSeq).find(({ row }) => {
+    recount.floorReads++;
+    return isSought(row);
+  });
+  const question = newest !== undefined && isQuestion(newest.row) ? newest.place : 0;
+  if (!isInWindow) return seq > question;
+  return isQuestion(was) ? question === 0 : question > 0 && !inWindow(header.window, question + 1);
 }
 
 interface MessageEdit {

@@ -147,6 +147,11 @@ const FIRST_FORMAT = {
   settingsOfCalls: CHOICE_FORMAT,
   /** An edit counts only the messages that it affects, however large its unit (window/recount.ts). */
   localRecounts: CHOICE_FORMAT,
+  /**
+   * The policy runs after the last edit of a command, and not after each. Edits that have searched
+   * long for the floor leave that to a refill (commands/edit-messages.ts).
+   */
+  oneCutPerCommand: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

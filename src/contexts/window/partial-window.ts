@@ -164,21 +164,23 @@ function unitsOf({ window, leadingSeq, pin, first, hasFloor, tokensMax }: Budget
 
 /** The floor of a window, for which only its newest turn is read. */
 export function readFloor(source: RowSource, window: WindowState, lastSeq: number): Floor {
+  return floorOf(newestFirst(source, window, lastSeq));
+}
+
+/** The messages of a window, as far back as the search for its floor goes. */
+export function* newestFirst(source: RowSource, window: WindowState, lastSeq: number): Generator<{ place: Place; row: MessageRow }> {
   function* places(): Generator<Place> {
     const ranges = logRanges(window, lastSeq);
     for (let i = ranges.length - 2; i >= 0; i -= 2) for (let seq = (ranges[i + 1] ?? 0) - 1; seq >= (ranges[i] ?? 0); seq--) yield seq;
     yield* replacementPlaces(window).toReversed();
   }
-  function* messages(): Generator<{ place: Place; row: MessageRow }> {
-    let count = 0;
-    let bytes = 0;
-    for (const place of places()) {
-      const row = source.peek(place);
-      if (row === null || ++count > 2 * SPAN_MAX || (bytes += row.bytes.length) > FLOOR_BYTES_MAX) return;
-      yield { place, row };
-    }
+  let count = 0;
+  let bytes = 0;
+  for (const place of places()) {
+    const row = source.peek(place);
+    if (row === null || ++count > 2 * SPAN_MAX || (bytes += row.bytes.length) > FLOOR_BYTES_MAX) return;
+    yield { place, row };
   }
-  return floorOf(messages());
 }
 
 /** Whether the newest message of the window is among the units: those from the cursor on may all have left it. */

@@ -45,6 +45,8 @@ export interface ChangedWindow {
 }
 
 export class Recount {
+  /** Messages that the edits have read in search of the floor. */
+  floorReads = 0;
   #read: ReadMessages | null = null;
 
   after(edit: WindowEdit): ChangedWindow {

@@ -2,11 +2,21 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { COMMAND_FORMAT, type Command, type Policy } from '../../../src/contexts/index.ts';
+import { removalOf } from '../../../src/contexts/records/commands.ts';
 import { TURN_FORMAT } from '../../../src/contexts/records/format-rules.ts';
 import { sumsOf } from '../../../src/contexts/window/skip-parts.ts';
 import { readWindow, RowSource } from '../../../src/contexts/window/window-items.ts';
-import { append, assistant, call, codeOf, message } from '../../support/contexts-fixture.ts';
-import { policy, put, result, user, type MemoryRows } from '../../support/contexts-fixture.ts';
+import {
+  append,
+  assistant,
+  call,
+  codeOf,
+  created,
+  message,
+} from '../../support/contexts-fixture.ts';
+import { policy, put, result, text, tool, user } from '../../support/contexts-fixture.ts';
+import type { MemoryRows } from '../../support/contexts-fixture.ts';
+import { begin, end } from '../marks/calls.ts';
 import { withId } from '../models/edits.ts';
 import { CachingRows } from '../models/windows.ts';
 
@@ -42,6 +52,14 @@ function afterOneStep(change: Partial<Policy>, format: number): MemoryRows {
   return rows;
 }
 
+function beginWithEdits(rows: MemoryRows): Command {
+  const { turn, ...opening } = begin('c', rows.head.version);
+  const edits = results('new', 50).map((message, i) => ({ ...removalOf(3 + i), message }));
+  return { ...opening, turn: turn && { ...turn, edits } };
+}
+
+const TAKE_BACK = { ...end('c', []), answer: null, takeBack: { fromSeq: 3, toSeq: 2 + RESULTS } };
+
 function assertCheap(rows: MemoryRows, command: Command): void {
   rows.reads.clear();
   assert.equal(codeOf(rows.run(command).reply), 'ok');
@@ -60,6 +78,51 @@ for (const format of [TURN_FORMAT, COMMAND_FORMAT]) {
         const upsert = append(results('new', 50), { upsert: true });
         assertCheap(afterOneStep(change, format), upsert);
       });
+
+      it('are replaced by a model call', () => {
+        const rows = afterOneStep(change, format);
+        assertCheap(rows, beginWithEdits(rows));
+      });
+
+      it('are taken back by a model call', () => {
+        const rows = afterOneStep(change, format);
+        rows.run(begin('c', rows.head.version));
+        assertCheap(rows, TAKE_BACK);
+      });
     });
   }
 }
+
+describe('a step that alone exceeds the limit of the policy', () => {
+  function overLimit(): MemoryRows {
+    const rows = created({ tokenBudget: 100_000, policy: policy({ limit: 10 }) });
+    rows.run(append([user(), assistant(...IDS.map(call)), ...results('old', 100)]));
+    assert.equal(rows.head.window.count, RESULTS + 2);
+    return rows;
+  }
+
+  it('is cut once for all edits of a model call', () => {
+    const rows = overLimit();
+    assertCheap(rows, beginWithEdits(rows));
+    assert.ok(rows.head.window.count <= 10);
+  });
+
+  it('is cut once for all removals of a model call', () => {
+    const rows = overLimit();
+    const { turn, ...opening } = begin('c', rows.head.version);
+    rows.run({ ...opening, turn: turn && { ...turn, append: append([tool('c0')]) } });
+    assertCheap(rows, TAKE_BACK);
+  });
+});
+
+it('edits that change roles do not each read the newest turn', () => {
+  const rows = created({ tokenBudget: 1_000_000, policy: policy({ limit: 2500, targetRatio: 1 }) });
+  const inRole = (role: string) => IDS.map((id) => withId(id, message(role, [text()])));
+  const answers = Array.from({ length: 1000 }, () => assistant());
+  for (const messages of [answers, inRole('user'), [user()], answers, answers])
+    rows.run(append(messages));
+  assert.ok((rows.head.rules?.cutTokens ?? 0) > 0);
+  rows.reads.clear();
+  assert.equal(codeOf(rows.run(append(inRole('assistant'), { upsert: true })).reply), 'ok');
+  assert.ok((rows.reads.get('message') ?? 0) < 30_000, `${rows.reads.get('message')} reads`);
+});

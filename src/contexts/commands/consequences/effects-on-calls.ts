@@ -23,6 +23,7 @@ import type { Refusal } from '../../records/outcome.ts';
 import { Removals } from '../../records/past-messages.ts';
 import type { Write } from '../../records/tables.ts';
 import { copiesOf } from '../../records/turns/copies.ts';
+import type { EditStep } from '../append.ts';
 import { discardCall, recordUnfinished, unlistCallAside } from '../calls.ts';
 import { eraseFurther } from '../erase-messages.ts';
 import type { Applied, Snapshot, Transaction } from '../transaction.ts';
@@ -80,7 +81,9 @@ export function eraseCopies(tx: Transaction, { command, before }: Applied): Refu
   const removals = new Removals(rows, context);
   const current = seqsOf(copies).filter((seq) => removals.versionOf(seq) === 0);
   for (const seq of current) {
-    const reply = tx.step({ type: 'edit', context, ...removalOf(seq) });
+    const isFollowed = seq !== current.at(-1);
+    const step: EditStep = { type: 'edit', context, ...removalOf(seq), isFollowed };
+    const reply = tx.step(step);
     if (!reply.ok) return reply;
   }
   if (copies.length > 0) eraseFurther(tx, rangesIn(copies), command.type === 'append');
