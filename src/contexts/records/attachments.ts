@@ -7,7 +7,7 @@
  *   table attachment, key SHA             one attachment
  *   table attachmentPiece, key SHA/PIECE  a piece of its content; pieces are numbered from 0
  */
-import { ASCENDING, BYTES, list, record, row, STRING, UINT } from '../../base/codec.ts';
+import { ASCENDING, BYTES, list, record, row, STRING, textOf, UINT } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import type { Command } from './commands.ts';
 import { REPLACEMENT_SPAN } from './message.ts';
@@ -151,8 +151,10 @@ export function withoutErased(value: Uint8Array, isErased: ErasureFilter): Uint8
 
 export const SHA = /^[0-9a-f]{64}$/;
 const SHA_LENGTH = 64;
+const BACKSLASH = 0x5c;
+const NEAR_BYTES = 16;
 /** The control character as JSON text. Messages hardly ever have it, and a reference needs a SHA-256 of this context behind it. */
-const ESCAPE = [0x5c, 0x75, 0x30, 0x30, 0x30, 0x31];
+const ESCAPE = [BACKSLASH, 0x75, 0x30, 0x30, 0x30, 0x31];
 
 /** Start of the base64 of common files. */
 const SIGNATURES: readonly (readonly [start: string, mediaType: string])[] = [
@@ -180,16 +182,30 @@ export function referenceText(sha: string): string {
 /** References in JSON text, in order. */
 export function findReferences(text: Uint8Array): Reference[] {
   const found: Reference[] = [];
-  for (let at = text.indexOf(0x5c); at >= 0; at = text.indexOf(0x5c, at)) {
-    if (ESCAPE.some((byte, i) => text[at + i] !== byte)) {
-      // Skips the escaped character, which may be a backslash.
-      at += 2;
-      continue;
-    }
+  // The step skips the escaped character, which may be a backslash.
+  for (let at = nextBackslash(text, 0); at >= 0; at = nextBackslash(text, at + 2)) {
+    if (!isReferenceAt(text, at)) continue;
     const start = at + ESCAPE.length;
-    const sha = String.fromCharCode(...text.subarray(start, start + SHA_LENGTH));
-    if (SHA.test(sha)) found.push({ start: at, end: start + SHA_LENGTH, sha });
-    at = start;
+    const end = start + SHA_LENGTH;
+    found.push({ start: at, end, sha: textOf(text.subarray(start, end)) });
   }
   return found;
+}
+
+/** Tries the next bytes first: a call of `indexOf` costs as much, and some texts are all escapes. */
+function nextBackslash(text: Uint8Array, from: number): number {
+  const near = Math.min(text.length, from + NEAR_BYTES);
+  for (let at = from; at < near; at++) if (text[at] === BACKSLASH) return at;
+  return text.indexOf(BACKSLASH, near);
+}
+
+function isReferenceAt(text: Uint8Array, at: number): boolean {
+  if (at + ESCAPE.length + SHA_LENGTH > text.length) return false;
+  for (let i = 1; i < ESCAPE.length; i++) if (text[at + i] !== ESCAPE[i]) return false;
+  for (let i = 0; i < SHA_LENGTH; i++) if (!isHexDigit(text[at + ESCAPE.length + i] ?? 0)) return false;
+  return true;
+}
+
+function isHexDigit(byte: number): boolean {
+  return (byte >= 0x30 && byte <= 0x39) || (byte >= 0x61 && byte <= 0x66);
 }
