@@ -24,9 +24,18 @@ export function startOf(ranges: SeqRanges, seq: number): number {
 /** The ranges with [from, end) added. */
 export function withRange(ranges: SeqRanges, from: number, end: number): SeqRanges {
   if (from >= end) return ranges;
+  const copy = ranges.slice();
+  addRange(copy, from, end);
+  return copy;
+}
+
+/** Adds [from, end) in place. A loop over `withRange` would copy all ranges for each one that it adds. */
+export function addRange(ranges: number[], from: number, end: number): void {
+  if (from >= end) return;
+  if (from > (ranges.at(-1) ?? -1)) return void ranges.push(from, end);
   const first = boundsUpTo(ranges, from - 1);
   const last = boundsUpTo(ranges, end);
-  return [...ranges.slice(0, first), ...(first % 2 === 0 ? [from] : []), ...(last % 2 === 0 ? [end] : []), ...ranges.slice(last)];
+  ranges.splice(first, last - first, ...(first % 2 === 0 ? [from] : []), ...(last % 2 === 0 ? [end] : []));
 }
 
 /** The part of the ranges within [from, end). */
@@ -49,7 +58,8 @@ export function gaps(ranges: SeqRanges, from: number, end: number): SeqRanges {
 /** The part of `ranges` that `others` lacks. */
 export function minus(ranges: SeqRanges, others: SeqRanges): SeqRanges {
   const left: number[] = [];
-  for (let i = 0; i < ranges.length; i += 2) left.push(...gaps(others, ranges[i] ?? 0, ranges[i + 1] ?? 0));
+  // Not by a spread, which overflows the stack with a long list.
+  for (let i = 0; i < ranges.length; i += 2) for (const bound of gaps(others, ranges[i] ?? 0, ranges[i + 1] ?? 0)) left.push(bound);
   return left;
 }
 

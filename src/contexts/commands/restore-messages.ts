@@ -14,7 +14,7 @@ import { refuse } from '../records/outcome.ts';
 import type { Refusal, Reply } from '../records/outcome.ts';
 import { isNewest } from '../records/past-messages.ts';
 import { ARCHIVE_RETRY_MS } from '../window/refill.ts';
-import { holds, minus, rangesOf, union, withRange } from '../../base/seq-ranges.ts';
+import { addRange, holds, minus, rangesOf, union } from '../../base/seq-ranges.ts';
 import { listing } from '../records/tables.ts';
 import type { Write } from '../records/tables.ts';
 import { logRanges } from '../records/window-state.ts';
@@ -43,7 +43,7 @@ export function restoreMessages(tx: Transaction, { messages, erasedVersion }: Co
   if (erasedVersion !== header.erasedVersion) return reply;
   const writes: Write[] = [];
   const erased = erasedSeqs(rows, context);
-  let { untrimmed } = header;
+  const untrimmed = [...header.untrimmed];
   for (const { seq, row: value } of messages) {
     const row = decodeMessageRow(value);
     if (row === null || seq < 1 || row.version > header.version) return refuse('invalid_command');
@@ -51,7 +51,7 @@ export function restoreMessages(tx: Transaction, { messages, erasedVersion }: Co
     // It may have been read from the archive before it was erased there, or after a rollback.
     const isErased = holds(erased, seq);
     writes.push({ table: 'message', context, key: seq, value: isErased ? erasedRow(row, skeletonToRestore(target, seq, row)) : value });
-    untrimmed = withRange(untrimmed, seq, seq + 1);
+    addRange(untrimmed, seq, seq + 1);
   }
   if (writes.length === 0) return reply;
   // Listed, so that a later ack trims those that no window holds.

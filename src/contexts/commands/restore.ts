@@ -5,7 +5,7 @@
  * rows have arrived.
  */
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
-import { countOf, gaps, withRange } from '../../base/seq-ranges.ts';
+import { addRange, countOf, gaps } from '../../base/seq-ranges.ts';
 import { unarchivedHeader } from '../records/archive/archive-marks.ts';
 import type { CommandOf } from '../records/commands.ts';
 import {
@@ -159,14 +159,15 @@ function progress(status: 'copying' | 'purging' | 'restored'): Reply {
  */
 function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
   if (rows.length > RESTORE_ROWS_MAX) return null;
-  const next = { ...before };
+  const { message, cut, cost } = before;
+  const next = { ...before, message: [...message], cut: [...cut], cost: [...cost] };
   for (const { table, key, value } of rows) {
     const rule = RESTORED_TABLES[table];
     if (rule?.keys !== typeof key || rule.decode?.(value) === null) return null;
     if (typeof key !== 'number') continue;
     if (!Number.isSafeInteger(key + 1)) return null;
     if (table !== 'message' && table !== 'cut' && table !== 'cost') continue;
-    next[table] = withRange(next[table], key, key + 1);
+    addRange(next[table], key, key + 1);
     if (next[table].length > BOUNDS_MAX) return null;
   }
   return next;

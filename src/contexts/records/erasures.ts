@@ -9,7 +9,7 @@ import {
   withOptional,
   type ValueOf,
 } from '../../base/codec.ts';
-import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
+import { addRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 const RANGE = record({
@@ -60,9 +60,9 @@ const ERASED = row(ASCENDING);
 export function erasedSeqs(rows: Rows, context: string): SeqRanges {
   const header = rows.header(context);
   if (header === undefined || header.erasedVersion === 0) return [];
-  let seqs: SeqRanges = ERASED.decode(rows.get('erased', context, '')) ?? [];
+  const seqs = [...(ERASED.decode(rows.get('erased', context, '')) ?? [])];
   for (const { fromSeq, endSeq } of header.erasing ? erasuresOf(rows, context) : []) {
-    if (fromSeq < endSeq) seqs = withRange(seqs, fromSeq, endSeq);
+    addRange(seqs, fromSeq, endSeq);
   }
   return seqs;
 }

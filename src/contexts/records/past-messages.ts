@@ -8,7 +8,7 @@ import { encodeUtf8, equalBytes, textOf, UINT, list, record, row } from '../../b
 import type { ValueOf } from '../../base/codec.ts';
 import { decodeMessageRow, encodeMessageRow, erasedRow, formerKey, messageOf, rowLinks } from './message.ts';
 import type { MessageRow } from './message.ts';
-import { countOf, firstOf, gaps, join, lastOf, within, withRange } from '../../base/seq-ranges.ts';
+import { addRange, countOf, firstOf, gaps, join, lastOf, within } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
@@ -38,7 +38,9 @@ export class Removals {
 
   /** The version that removed the message; 0 if it is current. */
   versionOf(seq: number): number {
-    return this.#block(Math.floor(seq / BLOCK_SEQS)).find(({ from, end }) => from <= seq && seq < end)?.version ?? 0;
+    const block = this.#block(Math.floor(seq / BLOCK_SEQS));
+    const range = block[firstWhere(0, block.length, (i) => (block[i]?.end ?? 0) > seq)];
+    return range !== undefined && range.from <= seq ? range.version : 0;
   }
 
   isCurrentAt(seq: number, version: number): boolean {
@@ -48,9 +50,9 @@ export class Removals {
 
   /** Ranges of the messages from `from` up to, not including, `end` that are current, or were at `version`. */
   current(from: number, end: number, version = Number.MAX_SAFE_INTEGER): SeqRanges {
-    let removed: SeqRanges = [];
+    const removed: number[] = [];
     for (let block = Math.floor(from / BLOCK_SEQS); this.#hasAny && block * BLOCK_SEQS < end; block++) {
-      for (const range of this.#block(block)) if (range.version <= version) removed = withRange(removed, range.from, range.end);
+      for (const range of this.#block(block)) if (range.version <= version) addRange(removed, range.from, range.end);
     }
     return gaps(removed, from, end);
   }

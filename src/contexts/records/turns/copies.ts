@@ -4,7 +4,7 @@
  * its original, so that the erasure of one reaches the other.
  */
 import { list, record, row, UINT } from '../../../base/codec.ts';
-import { minus, within, withRange, type SeqRanges } from '../../../base/seq-ranges.ts';
+import { addRange, minus, within, type SeqRanges } from '../../../base/seq-ranges.ts';
 import type { Rows, Write } from '../tables.ts';
 
 /** `count` messages from `copy` on repeat those from `original` on. */
@@ -34,10 +34,10 @@ export function copiesWrite(rows: Rows, context: string, copies: readonly Copy[]
 /** The other messages that have the content of those in `seqs`: their originals, and all copies. */
 export function copiesOf(rows: Rows, context: string, seqs: SeqRanges): SeqRanges {
   const runs = RUNS.decode(rows.get('copies', context, '')) ?? [];
-  let found = seqs;
+  const found = [...seqs];
   const follow = (from: number, to: number, count: number): void => {
     const met = within(found, from, from + count).map((seq) => seq - from + to);
-    for (let i = 0; i < met.length; i += 2) found = withRange(found, met[i] ?? 0, met[i + 1] ?? 0);
+    for (let i = 0; i < met.length; i += 2) addRange(found, met[i] ?? 0, met[i + 1] ?? 0);
   };
   // Runs are sorted by the seq of the copy. So a backward pass finds the first original, even
   // through copies of copies, and a forward pass then finds all its copies.
