@@ -26,6 +26,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'rolling',
       'scale',
       'sizing',
+      'stalls',
     ],
     unnamed: 'main',
   },

@@ -97,3 +97,9 @@ test('the gateway is measured, and stores each call once', async () => {
   const rows = ['Streamed calls a second', 'CPU ms a whole call', 'Added ms, 2,000 stored messages', 'CPU ms a paced answer', 'Times'];
   for (const row of rows) assert.match(stdout, new RegExp(`^\\| ${row} \\| -?[\\d.,]+ \\|`, 'm'), stderr);
 });
+
+test('the stall of each command is measured', async () => {
+  const args = ['--messages', '100,200', '--share', '0.01'];
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'stalls', ...args]);
+  for (const row of ['`append`', '`salvage`', 'All commands']) assert.match(stdout, new RegExp(`^\\| ${row} \\| .+( \\| [\\d.,]+){3} \\|$`, 'm'));
+});
