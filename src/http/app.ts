@@ -1,5 +1,5 @@
 /** The HTTP application: fastify with the routes of the API, access checks and limits. node.ts listens and closes. */
-import { createServer, type ServerOptions } from 'node:http';
+import { createServer, type IncomingMessage, type ServerOptions } from 'node:http';
 import type { Duplex } from 'node:stream';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
@@ -154,7 +154,7 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
     return503OnClosing: false,
     // No id is longer, so one that is too long is refused as an id and not as an unknown path.
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
-    rewriteUrl: (request) => encodeConversationId({ url: routedUrl(withContextInPath(request)) }),
+    rewriteUrl,
     frameworkErrors: onError,
     clientErrorHandler: answerClientError,
     serverFactory: (handler) => {
@@ -166,6 +166,12 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
   app.setValidatorCompiler(compileValidator);
   app.setSerializerCompiler(() => (data) => JSON.stringify(data));
   return app;
+}
+
+/** The URL as a route has it. One that begins with its context needs no other name for it. */
+function rewriteUrl(request: IncomingMessage): string {
+  const { url = '' } = request;
+  return url.startsWith('/v1/contexts/') ? routedUrl(url) : encodeConversationId({ url: routedUrl(withContextInPath(request)) });
 }
 
 function traceRequests(api: FastifyInstance, traces: OtlpTraces): void {

@@ -2,7 +2,7 @@
  * Bounds the memory of large request bodies and large answers, in total and per client. Bodies and answers up to
  * SMALL_BYTES are not counted: the number of connections bounds them.
  */
-import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest, preValidationHookHandler } from 'fastify';
 import { disconnected } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { BodyPlace, SMALL_BYTES } from './body-place.ts';
@@ -10,7 +10,7 @@ import { whileConnected } from './callers.ts';
 import { hasKnownEncoding, isPacked, PACKING_RATIO, Unpacker } from './packed-bodies.ts';
 import { UnknownLength } from './unknown-length.ts';
 import { WaitingBodies } from './waiting-bodies.ts';
-import { callsModel, isReading } from './rights.ts';
+import { callsModel, describeCall, isReading } from './rights.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 
 declare module 'fastify' {
@@ -67,9 +67,12 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
   const waiting = new WaitingBodies(BODIES_KEPT_MAX * running);
   const unpacker = new Unpacker(bodyBytesMax);
   api.decorateRequest('bodyPlace', null);
-  api.addHook('preValidation', (request, _reply, done) => {
+  const unpack: preValidationHookHandler = (request, _reply, done) => {
     if (isPacked(request)) unpacker.unpack(request, () => clientOf(request)).then(() => done(), done);
     else done();
+  };
+  api.addHook('onRoute', (route) => {
+    if (callsModel({ call: describeCall(route) })) route.preValidation = [unpack, route.preValidation ?? []].flat();
   });
   api.addHook('onRequest', (request, reply, done) => {
     const announced = announcedBytes(request);

@@ -129,7 +129,7 @@ export function forbidden({ via, name }: Grant, fact: string): ApiError {
   return new ApiError('forbidden', `${holder} ${fact}. GET /v1/access shows what it may do.`);
 }
 
-export function callsModel({ call }: FastifyRequest): boolean {
+export function callsModel({ call }: Pick<FastifyRequest, 'call'>): boolean {
   // A request for an unknown route has no call.
   return call?.rights.includes('generate') === true;
 }

@@ -3,16 +3,18 @@
  * refuse half a surrogate pair, so one title that was cut inside an emoji would hide all others. A
  * conversation's own reads stay verbatim.
  */
-import type { FastifyInstance } from 'fastify';
+import type { FastifyInstance, onSendHookHandler } from 'fastify';
 import { wellFormed } from '../../messages/well-formed.ts';
-import type { Call } from './rights.ts';
+import { describeCall, type Call } from './rights.ts';
 
-/** Covers every route registered on `api` afterwards. */
+/** Covers the routes that read many conversations, among those registered on `api` afterwards. */
 export function mendSurrogates(api: FastifyInstance): void {
-  api.addHook('onSend', (request, _reply, payload, done) => {
-    if (!readsMany(request.call)) return done(null, payload);
+  const mend: onSendHookHandler = (_request, _reply, payload, done) => {
     if (Buffer.isBuffer(payload)) return done(null, wellFormedJson(payload));
     done(null, typeof payload === 'string' ? wellFormedJson(Buffer.from(payload)) : payload);
+  };
+  api.addHook('onRoute', (route) => {
+    if (readsMany(describeCall(route))) route.onSend = [mend, route.onSend ?? []].flat();
   });
 }
 
