@@ -101,6 +101,17 @@ describe('storage snapshots', () => {
     assert.deepEqual(receiver.log(GROUP).conf, CONF);
   });
 
+  it('fills a table that a scan has found empty', async () => {
+    sender.put(GROUP, { table: 'expiring', context: 'a', key: '', value: Buffer.of(1) });
+    await write(sender);
+    await snapshot.close();
+    snapshot = sender.openSnapshot(GROUP);
+    await transfer(receiver);
+    assert.deepEqual(await receiver.listed(GROUP, 'expiring', { limit: 1 }), []);
+    await write(receiver, { snapshot: meta, hardState: HARD_STATE });
+    assert.deepEqual(await receiver.listed(GROUP, 'expiring', { limit: 1 }), ['a']);
+  });
+
   it('is consistent: later writes of the sender are not in it', async () => {
     sender.put(GROUP, { table: 'message', context: 'context 1', key: 1, value: value('later', 1) });
     sender.put(GROUP, { table: 'message', context: 'context 9', key: 9, value: value('later', 9) });

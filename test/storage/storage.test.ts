@@ -4,6 +4,7 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { Level } from 'level';
 import type { GroupWrite } from '../../raft/ports.ts';
 import type { Entry } from '../../raft/types.ts';
 import { DISK_FORMAT } from '../../src/base/constants.ts';
@@ -110,6 +111,19 @@ describe('storage', () => {
     assert.deepEqual(await storage.listed(GROUP, 'unarchived', { limit: 10 }), ['a', 'bb', 'c', 'c2']);
     assert.deepEqual(await storage.listed(GROUP, 'unarchived', { after: 'a', limit: 2 }), ['bb', 'c']);
     assert.deepEqual(await storage.listed(GROUP, 'purging', { limit: 2 }), []);
+  });
+
+  it('scans an empty table once, until a row is put, even during that scan', async (t) => {
+    const iterator = t.mock.method(Level.prototype, 'iterator');
+    const listed = (table: 'expiring' | 'purging') => storage.listed(GROUP, table, { limit: 2 });
+    const list = (table: Table): void => storage.put(GROUP, { table, context: 'a', key: '', value: Buffer.of(1) });
+    assert.deepEqual([await listed('expiring'), await listed('expiring'), iterator.mock.callCount()], [[], [], 1]);
+    list('expiring');
+    assert.deepEqual(await storage.listed(GROUP, 'expiring', { after: 'a', limit: 2 }), []);
+    assert.deepEqual(await listed('expiring'), ['a']);
+    const during = listed('purging');
+    list('purging');
+    assert.deepEqual([await during, await listed('purging')], [[], ['a']]);
   });
 
   it('reads see rows and deletions before, during and after their write', async () => {
