@@ -337,6 +337,11 @@ function settle(topology: Topology, reports: readonly SettledGroup[]): Topology 
 
 /** The replica that `node` should have of `group`, or else the one that is leaving it. */
 export function placedOn(topology: Topology, group: GroupId, node: NodeId): PlacedReplica | undefined {
-  const replicas = (topology.groups[group]?.replicas ?? []).filter((replica) => replica.node === node);
-  return replicas.find(({ phase }) => phase !== 'leaving') ?? replicas[0];
+  let leaving: PlacedReplica | undefined;
+  for (const replica of topology.groups[group]?.replicas ?? []) {
+    if (replica.node !== node) continue;
+    if (replica.phase !== 'leaving') return replica;
+    leaving ??= replica;
+  }
+  return leaving;
 }

@@ -60,7 +60,7 @@ export interface CommandRequest {
   /** Rewinds only: erase what is taken back. */
   readonly erase?: boolean;
   /** Appends only: the draft that the messages finish. */
-  readonly draft?: string;
+  readonly draft?: string | undefined;
   /** Attachments that the body links to. */
   readonly linked?: LinkedAttachments;
   /** Its person becomes the author of the messages. Without it they get none. */
@@ -285,7 +285,7 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: digestOf(digested) };
     const retry = request.firstSentAt !== undefined && { firstSentAt: request.firstSentAt };
-    const append = { ...retry, messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
+    const append = { messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...retry, ...(imported === undefined ? {} : { imported }) };
     const command: Command = draft === undefined ? { type: 'append', context, ...from, ...append } : { type: 'draft_finish', context, ...from, draft, append };
     return { command, roles: messages.map(roleOf), many, window, attachments };
   }

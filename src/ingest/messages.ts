@@ -97,9 +97,9 @@ export function parseAppend(body: Buffer, limits: IngestLimits, defaults?: AppDe
     many,
     upsert,
     create: createSettings(fields['create'], create, limits, defaults),
-    ...(fields['imported'] === undefined ? {} : { imported: originalTimes(fields['imported']) }),
     rewindTo: -1,
     window: fields['window'],
+    ...(fields['imported'] === undefined ? {} : { imported: originalTimes(fields['imported']) }),
   };
 }
 

@@ -27,7 +27,7 @@ const TRACED = 2;
 
 export function encodeProposal({ group, command, urgency, trace }: Proposal): Uint8Array {
   const start = trace === null ? 3 : 4 + trace.length;
-  const bytes = new Uint8Array(start + command.length);
+  const bytes = Buffer.allocUnsafe(start + command.length);
   bytes[0] = group >> 8;
   bytes[1] = group & 255;
   bytes[2] = (urgency === 'essential' ? ESSENTIAL : 0) | (trace === null ? 0 : TRACED);

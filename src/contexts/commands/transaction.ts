@@ -171,8 +171,9 @@ export class Transaction {
   }
 
   get rows(): Snapshot {
-    const counts = { eventCount: this.#events.length, missCount: this.#missed.length };
-    return new Snapshot(this, { ...this.#state, ...counts });
+    const eventCount = this.#events.length;
+    const missCount = this.#missed.length;
+    return new Snapshot(this, { ...this.#state, eventCount, missCount });
   }
 
   get header(): ContextHeader | undefined {

@@ -396,9 +396,6 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
     calls: (flags & CALLS) !== 0,
     windowTokens,
     windowCount,
-    ...edit,
-    ...carried,
-    ...((flags & ERASED) === 0 ? {} : { isErased: true, ...(skeleton && { skeleton }) }),
     linkCount,
     linksStart,
     partTableStart,
@@ -410,6 +407,10 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
     partsEnd: metadataStart,
     metadataStart,
     metadataEnd: end,
+    // Last, because V8 defines each field after a spread by a call of its runtime.
+    ...edit,
+    ...carried,
+    ...((flags & ERASED) === 0 ? {} : { isErased: true, ...(skeleton && { skeleton }) }),
   };
 }
 
