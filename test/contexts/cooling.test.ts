@@ -7,6 +7,9 @@ import {
   encodeHeader,
   IMAGE_TABLES,
   isCold,
+  POSITION_FORMAT,
+  removalOf,
+  ROOM_FORMAT,
   type Command,
   type CommandOf,
 } from '../../src/contexts/index.ts';
@@ -15,9 +18,10 @@ import {
   append,
   codeOf,
   created,
+  MemoryRows,
+  policy,
   put,
   user,
-  type MemoryRows,
 } from '../support/contexts-fixture.ts';
 
 const context = 'c';
@@ -91,6 +95,27 @@ test('the rows leave and return, and the header is as before', () => {
   assert.deepEqual(rowsOf(rows), before);
   assert.deepEqual(rows.head, { ...header, warmedAt: LATER });
   assert.equal(rows.get('packedCalls', context, ''), undefined);
+});
+
+test('the erasure of a person reads no row that has left a cold context with summaries', () => {
+  const rows = Object.assign(new MemoryRows(), { format: POSITION_FORMAT });
+  const origin = { person: 'ada', beganAt: 0 };
+  rows.run({ ...put({ policy: policy({ strategy: 'summary', limit: 2 }) }), origin });
+  for (let i = 0; i < 5; i++) rows.run(append([user()]));
+  rows.run({ type: 'edit', context, ...removalOf(1) });
+  acknowledge(rows);
+  const { cool, sweep } = begin(rows);
+  for (const step of [cool, sweep]) rows.run(step);
+
+  rows.format = ROOM_FORMAT;
+  rows.reads.clear();
+  const erasure = { person: 'ada', updatedBefore: null, hasPosts: true };
+  const { reply } = rows.run({ type: 'purge_owned', context, ...erasure });
+  assert.deepEqual(reply, { ok: true, type: 'purge_owned', share: 'part' });
+  assert.deepEqual(
+    IMAGE_TABLES.filter((table) => rows.reads.has(table)),
+    [],
+  );
 });
 
 test('a context stays hot while it is recent, not archived, or has a draft', () => {

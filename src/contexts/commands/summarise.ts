@@ -3,6 +3,7 @@
  * ready before the window is cut waits for that cut, so that the prompt changes once and not twice.
  * A late summary enters the window as a compaction, as soon as its last piece is stored.
  */
+import { isCold } from '../records/archive/cold.ts';
 import { needsCompaction } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
@@ -117,7 +118,8 @@ export function withoutNext(header: ContextHeader): ContextHeader {
 
 /** Recomputes `header.summary.isBehind`, and announces the window again if that has changed. */
 export function trackSummary(tx: Transaction, { before }: Applied): void {
-  if (tx.header?.status !== 'active') return;
+  // The window of a cold context does not change, and its rows cannot be read.
+  if (tx.header?.status !== 'active' || isCold(tx.header)) return;
   const { context, header, config } = tx.target();
   if (header.summary === undefined && config.policy.strategy !== 'summary') return;
   const { summary = { isBehind: false, next: null } } = header;

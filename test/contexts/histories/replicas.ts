@@ -191,8 +191,9 @@ export class Replicas {
   }
 
   #compare<T extends Record<string, unknown>>(place: string, read: (replica: Replica) => T): T {
-    const expected = inRelease(() => read(this.#old));
+    // First, because today's code must not throw even where the release does.
     const actual = read(this.#new);
+    const expected = inRelease(() => read(this.#old));
     for (const name of Object.keys(expected)) {
       if (!isDeepStrictEqual(actual[name], expected[name]))
         assert.fail(`${place} differs in ${name}${difference(expected[name], actual[name])}`);
