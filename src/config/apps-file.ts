@@ -76,26 +76,21 @@ export function parseApps(file: unknown, keyIn: KeyReader): AppEntries {
   return entries;
 }
 
-/** Undefined if no entry has the scope `all`. */
-export function defaultsIn(entries: AppEntries): AppDefaults | undefined {
-  if (![...entries.values()].some(({ scope }) => scope === 'all')) return undefined;
-  return new Map(
-    [...entries].map(([name, entry]) => [name, entry.scope ? defaultsOf(entry) : null]),
-  );
+export function defaultsIn(entries: AppEntries): AppDefaults {
+  return new Map([...entries].map(([name, entry]) => [name, defaultsOf(entry)]));
 }
 
-function defaultsOf({
-  ttlSeconds = 0,
-  policy,
-  tokenBudget,
-  upstream,
-}: AppSettings): ContextDefaults {
+export function defaultsOf(entry: AppSettings): ContextDefaults {
+  const { ttlSeconds = 0, policy, tokenBudget, upstream, scope } = entry;
   const pinned = policy && { ...policy, config: { pin_first_messages: true, ...policy.config } };
+  const parsed = pinned && settingsOf({ policy: pinned });
   return {
     ttlSeconds,
-    policy: pinned && settingsOf({ policy: pinned }).policy,
+    policy: parsed?.policy,
+    limit: parsed?.limit,
     tokenBudget: typeof tokenBudget === 'number' ? tokenBudget : undefined,
     hasUpstream: upstream !== undefined,
+    coversAllUrls: scope === 'all',
   };
 }
 

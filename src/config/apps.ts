@@ -20,7 +20,7 @@ const DEFAULTS: AppSettings = { ifStoreFails: 'fail' };
 export class Apps {
   readonly #file: Source<AppEntries> | null;
   #timer: NodeJS.Timeout | undefined;
-  #derived: { readonly from: AppEntries; readonly defaults: AppDefaults | undefined } | null = null;
+  #derived: { readonly from: AppEntries; readonly defaults: AppDefaults } | null = null;
 
   private constructor(file: Source<AppEntries> | null) {
     this.#file = file;
@@ -82,7 +82,7 @@ export class Apps {
     return entries?.get(name) ?? entries?.get(EVERY_APP) ?? DEFAULTS;
   }
 
-  /** For writes at any URL. Undefined if no entry has the scope `all`. */
+  /** For writes outside the gateway. Undefined without a file. */
   get defaults(): AppDefaults | undefined {
     const from = this.#file?.value;
     if (from == null) return undefined;

@@ -88,6 +88,8 @@ export interface Turn {
   readonly isAside: boolean | null;
   readonly settings: {
     readonly token_budget?: number;
+    /** `token_budget` is that of the application's entry, and not of a header. */
+    readonly isAppBudget?: boolean;
     readonly policy?: { readonly strategy: string };
     readonly recall_tokens?: number;
   };

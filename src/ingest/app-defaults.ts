@@ -1,17 +1,26 @@
 /**
- * The settings that entries with `"scope": "all"` add to a client's write. They are plain data, so
- * that a worker thread can add them to the `create` of an append, which then needs no read.
+ * Completes a write with the entry of its application: each setting that no caller has set follows
+ * the entry, or else the default. Entries are plain data, so that a worker thread can add them to
+ * the `create` of an append, which then needs no read.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { RIGHTS, type Right } from '../base/rights.ts';
 import {
   APP_FIELD,
   DEFAULT_CONFIG,
   DEFAULT_POLICY,
   labelledFields,
-  POLICY_LIMIT_MAX,
+  NO_BUDGET,
+  withSettings,
 } from '../contexts/index.ts';
-import type { ContextConfig, Policy } from '../contexts/index.ts';
-import { mergeSettings, type PutSettings } from './settings.ts';
+import type { ContextConfig, Policy, SetSettings, Setters } from '../contexts/index.ts';
+import {
+  assertStorable,
+  settersAfter,
+  settingsToStore,
+  withChange,
+  type PutSettings,
+} from './settings.ts';
 
 /** The entry that completes all others, and the link of a context without an application. */
 export const EVERY_APP = '*';
@@ -20,49 +29,65 @@ export interface ContextDefaults {
   /** 0: none. */
   readonly ttlSeconds: number;
   readonly policy: Policy | undefined;
+  /** Of the policy, if the entry names it. */
+  readonly limit: number | undefined;
   readonly tokenBudget: number | undefined;
   readonly hasUpstream: boolean;
+  /** It has the scope `all`. */
+  readonly coversAllUrls: boolean;
 }
 
-/** By the name of the entry. Null for one that holds only at its URL. */
-export type AppDefaults = ReadonlyMap<string, ContextDefaults | null>;
+/** By the name of the entry. It always has `*`. */
+export type AppDefaults = ReadonlyMap<string, ContextDefaults>;
 
-/** `current` null: the context is new. A setting that the client names, now or earlier, stays. */
+/** How a write meets an entry. */
+export interface EntryUse {
+  readonly name: string;
+  readonly entry: ContextDefaults;
+  /** Outside the entry's scope, a write only drops the settings that the entry no longer has. */
+  readonly isCovered: boolean;
+  /** Only a gateway call or a change of settings begins or shortens an expiry. */
+  readonly write: 'call' | 'settings' | 'messages';
+}
+
+export interface Creator {
+  readonly appDefaults?: AppDefaults | undefined;
+  readonly rights?: readonly Right[];
+}
+
+/** The settings of a context that a PUT or a `create` makes. Throws ApiError forbidden. */
+export function firstSettings(
+  given: PutSettings,
+  { appDefaults, rights = RIGHTS }: Creator,
+): PutSettings {
+  assertStorable(given, rights);
+  const settings = withAppDefaults(given, null, appDefaults);
+  // An exemption from the retention that a later gateway call brings needs the right `write`.
+  const isExempt = given.ttlSeconds === 0 && settings.link === undefined;
+  if (!isExempt || rights.includes('write')) return settings;
+  return withChange(settings, { setBy: { ttlSeconds: 'default' } });
+}
+
+/** For a write outside the gateway. `current` null: the context is new. */
 export function withAppDefaults(
   change: PutSettings,
   current: ContextConfig | null,
   all: AppDefaults | undefined,
+  write: EntryUse['write'] = 'settings',
 ): PutSettings {
-  if (all === undefined || change.app !== undefined) return change;
-  const name = appAfter(change, current);
-  const entry = all.get(all.has(name) ? name : EVERY_APP);
-  if (entry == null) return change;
+  // A node without the file must not take the settings that other nodes give.
+  if (all === undefined) return change;
   const link = current?.app;
+  const keepsLink = write === 'messages' && link !== undefined && link.name !== EVERY_APP;
+  const name = keepsLink ? link.name : appAfter(change, current);
+  const entry = all.get(name) ?? all.get(EVERY_APP);
+  if (entry === undefined) return change;
+  const isCovered = entry.coversAllUrls;
   // A label must not take the text of one application to the model server of another.
-  if (link?.hasUpstream === true && link.name !== name) return change;
-  const { tokenBudget } = entry;
-  const sized = current === null && tokenBudget !== undefined ? { tokenBudget, ...change } : change;
-  const shapes = entry.ttlSeconds > 0 || entry.policy !== undefined || entry.hasUpstream;
-  if (link === undefined && !shapes) return sized;
-  return withLink(sized, current ?? DEFAULT_CONFIG, { name, ...entry });
-}
-
-function withLink(
-  change: PutSettings,
-  { app: link, ttlSeconds: ttl, policy: stored }: ContextConfig,
-  { name, ttlSeconds, policy, hasUpstream }: ContextDefaults & { readonly name: string },
-): PutSettings {
-  const followedTtl = link?.followsTtl ?? (ttl === 0 || ttl === ttlSeconds);
-  const followsTtl = followedTtl && change.ttlSeconds === undefined;
-  const followsPolicy = (link?.followsPolicy ?? isPlain(stored)) && change.policy === undefined;
-  // The headers of a turn may have added to the policy, so only a turn renews it.
-  const takesPolicy = followsPolicy && (isPlain(stored) || link?.name !== name);
-  return {
-    ...change,
-    ...(followsTtl && { ttlSeconds }),
-    ...(takesPolicy && policy !== undefined && { policy }),
-    app: { name, followsTtl, followsPolicy, hasUpstream: hasUpstream && name !== EVERY_APP },
-  };
+  const staysLinked = link?.hasUpstream === true || !isCovered;
+  if (link !== undefined && link.name !== name && staysLinked) return change;
+  const use = { name, entry, isCovered, write };
+  return withEntry(withChange(change, budgetChange(change, current, use)), current, use);
 }
 
 function appAfter({ metadataText }: PutSettings, current: ContextConfig | null): string {
@@ -70,10 +95,99 @@ function appAfter({ metadataText }: PutSettings, current: ContextConfig | null):
   return named || labelledFields(current).get(APP_FIELD) || (current?.app?.name ?? EVERY_APP);
 }
 
-/** Whether it is the default of the gateway or of a PUT. */
-export function isPlain({ pinsFirstMessages: _pins, ...policy }: Policy): boolean {
-  const limits = [DEFAULT_POLICY.limit, POLICY_LIMIT_MAX];
-  return limits.some((limit) => isDeepStrictEqual(policy, { ...DEFAULT_POLICY, limit }));
+/** The gateway decides the budget by itself, because it knows the model's size. */
+function budgetChange(
+  change: PutSettings,
+  current: SetSettings | null,
+  { entry, isCovered }: EntryUse,
+): PutSettings {
+  const setter = settersAfter(current, change).tokenBudget;
+  const fit = change.model === undefined ? current?.fit : undefined;
+  if (setter === 'caller') return {};
+  if (entry.tokenBudget !== undefined) {
+    if (!isCovered) return {};
+    return { tokenBudget: entry.tokenBudget, setBy: { tokenBudget: 'app' }, ...(fit && { fit }) };
+  }
+  if (setter !== 'app') return {};
+  return fit === undefined
+    ? { tokenBudget: DEFAULT_CONFIG.tokenBudget, setBy: { tokenBudget: 'default' } }
+    : { tokenBudget: NO_BUDGET, setBy: { tokenBudget: 'model' }, fit };
+}
+
+/** Adds the retention, the policy, its limit and the link. It adds only those that change. */
+export function withEntry(
+  change: PutSettings,
+  current: SetSettings | null,
+  use: EntryUse,
+): PutSettings {
+  const stored = current ?? DEFAULT_CONFIG;
+  const setBy = { ...settersAfter(current, change), ...takenFrom(use, stored, change) };
+  const after = { ...stored, ...change, setBy };
+  const limit = change.limit ?? stored.policy.limit;
+  const changes = [ttlChange(after, use), policyChange(after, use), limitChange(setBy, limit, use)];
+  return withLink(changes.reduce(withChange, change), current, use);
+}
+
+/** Settings that store neither setters nor a link follow an entry whose values they have. */
+function takenFrom(
+  { entry, isCovered }: EntryUse,
+  stored: SetSettings,
+  change: PutSettings,
+): Partial<Setters> {
+  if (!isCovered || stored.setBy !== undefined || stored.app !== undefined) return {};
+  const hasTtl = entry.ttlSeconds > 0 && stored.ttlSeconds === entry.ttlSeconds;
+  const hasPolicy = isDeepStrictEqual(stored.policy, entry.policy);
+  return {
+    ...(hasTtl && { ttlSeconds: 'default' }),
+    ...(hasPolicy && { policy: 'default', limit: 'default' }),
+    ...change.setBy,
+  };
+}
+
+type Settings = SetSettings & { readonly setBy: Setters };
+
+function ttlChange({ ttlSeconds: stored, setBy }: Settings, use: EntryUse): PutSettings {
+  const { ttlSeconds } = use.entry;
+  const setter = ttlSeconds === 0 ? 'default' : 'app';
+  if (setBy.ttlSeconds === 'caller' || (setter === 'app' && !use.isCovered)) return {};
+  if (ttlSeconds === stored && setBy.ttlSeconds === setter) return {};
+  const expiresSooner = ttlSeconds > 0 && (stored === 0 || ttlSeconds < stored);
+  if (expiresSooner && use.write === 'messages') return {};
+  return { ttlSeconds, setBy: { ttlSeconds: setter } };
+}
+
+function policyChange(settings: Settings, { entry, isCovered, write }: EntryUse): PutSettings {
+  const { policy: stored, setBy, triggerRatio, fit } = settings;
+  if (setBy.policy === 'caller') return {};
+  if (entry.policy === undefined) {
+    if (setBy.policy === 'default' && stored.strategy === DEFAULT_POLICY.strategy) return {};
+    const isOfGateway = write === 'call' || fit !== undefined;
+    const policy = { ...DEFAULT_POLICY, ...(isOfGateway && { pinsFirstMessages: true }) };
+    return { policy, targetRatioGiven: false, setBy: { policy: 'default' } };
+  }
+  const { policy } = entry;
+  const targetRatio = Math.min(policy.targetRatio, triggerRatio);
+  const isCurrent = isDeepStrictEqual(stored, { ...policy, targetRatio, limit: stored.limit });
+  if (!isCovered || (isCurrent && setBy.policy === 'app')) return {};
+  return { policy, targetRatioGiven: false, hasAppPolicy: true, setBy: { policy: 'app' } };
+}
+
+function limitChange(setBy: Setters, stored: number, { entry, isCovered }: EntryUse): PutSettings {
+  const { limit } = entry;
+  if (setBy.limit === 'caller') return {};
+  if (limit === undefined) return setBy.limit === 'app' ? { setBy: { limit: 'default' } } : {};
+  if (!isCovered || (limit === stored && setBy.limit === 'app')) return {};
+  return { limit, setBy: { limit: 'app' } };
+}
+
+function withLink(change: PutSettings, current: SetSettings | null, use: EntryUse): PutSettings {
+  const { name, entry, isCovered } = use;
+  const shapes = entry.ttlSeconds > 0 || entry.policy !== undefined || entry.hasUpstream;
+  if (!isCovered || (current?.app === undefined && !shapes)) return change;
+  // A call without an application goes to the node's own upstream.
+  const link = { name, hasUpstream: entry.hasUpstream && name !== EVERY_APP };
+  const isLinked = current?.app?.name === name && current.app.hasUpstream === link.hasUpstream;
+  return isLinked ? change : { ...change, link };
 }
 
 /** The settings of a fork, which begins with those of its source. */
@@ -81,8 +195,5 @@ export function forkedWithDefaults(
   config: ContextConfig,
   all: AppDefaults | undefined,
 ): ContextConfig {
-  const change = withAppDefaults({}, config, all);
-  if (change.app === undefined) return config;
-  const { ttlSeconds, policy } = mergeSettings(config, change);
-  return { ...config, ttlSeconds, policy, app: change.app };
+  return withSettings(config, settingsToStore(config, withAppDefaults({}, config, all)));
 }

@@ -2,8 +2,8 @@
  * Client JSON in, validated commands with token counts out; large bodies are handled on worker threads. Imports neither
  * storage nor http.
  */
-export { EVERY_APP, forkedWithDefaults, isPlain, withAppDefaults } from './app-defaults.ts';
-export type { AppDefaults, ContextDefaults } from './app-defaults.ts';
+export { EVERY_APP, firstSettings, forkedWithDefaults, withAppDefaults, withEntry } from './app-defaults.ts';
+export type { AppDefaults, ContextDefaults, EntryUse } from './app-defaults.ts';
 export { fileDigest, isLink, linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
 export { CHAT_MESSAGE_FIELDS } from '../messages/chat-messages.ts';
@@ -28,5 +28,5 @@ export { ModelUpload } from './model-upload.ts';
 export { parseRestoreStep, RESTORE_BODY } from './restore-step.ts';
 export { savingsJson } from './savings.ts';
 export { parseFields } from './scanner.ts';
-export { assertStorable, mergeSettings, parseMessagePatch, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX, settingsOf } from './settings.ts';
+export { assertStorable, hasOutdatedLimit, mergeSettings, parseMessagePatch, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SET_BY, SETTINGS_BODY_BYTES_MAX, settersAfter, settingsOf, settingsToCreate, settingsToStore, withChange } from './settings.ts';
 export type { PutSettings } from './settings.ts';

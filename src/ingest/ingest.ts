@@ -17,7 +17,6 @@ import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
-import { assertStorable } from './settings.ts';
 import type { JsonObject } from '../base/json.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import { ServiceThread } from '../base/threads.ts';
@@ -276,11 +275,10 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
     return { command, roles: [roleOf(message)], many: false, attachments };
   }
   if (kind === 'append' || kind === 'rewind') {
-    const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits, request.appDefaults) : parseRewind(body, limits);
+    const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits, request) : parseRewind(body, limits);
     if (upsert && !rights.includes('write')) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
     if (imported !== undefined && !rights.includes('write')) throw new ApiError('forbidden', 'imported changes the times of the context, which needs the right "write".');
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
-    assertStorable(create ?? {}, rights);
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: digestOf(digested) };

@@ -14,7 +14,7 @@ import { inApiSpelling } from '../messages/gemini-spelling.ts';
 import { givenTime, originalTimes } from './given-time.ts';
 import { asObject, isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
-import { withAppDefaults, type AppDefaults } from './app-defaults.ts';
+import { firstSettings, type Creator } from './app-defaults.ts';
 import { settingsToCreate, type NewSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from '../base/validation.ts';
 import { isUnset, isUnsetJson, withoutUnsetFields } from './unset-fields.ts';
@@ -83,7 +83,7 @@ const EMPTY_OBJECT = Uint8Array.from(Buffer.from('{}'));
 const VERSION = { min: 0, max: Number.MAX_SAFE_INTEGER - 1, absent: -1 };
 
 /** Validates the body of POST …/messages. Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large. */
-export function parseAppend(body: Buffer, limits: IngestLimits, defaults?: AppDefaults): ParsedAppend {
+export function parseAppend(body: Buffer, limits: IngestLimits, creator: Creator = {}): ParsedAppend {
   const { messages, fields, create } = parseBody(body, 'append', limits);
   const hasOne = 'message' in fields && (fields['message'] !== null || !('messages' in fields));
   const many = 'messages' in fields && !(hasOne && isUnset(fields['messages']));
@@ -96,7 +96,7 @@ export function parseAppend(body: Buffer, limits: IngestLimits, defaults?: AppDe
     ifVersion: integer(fields['if_version'], 'if_version', VERSION),
     many,
     upsert,
-    create: createSettings(fields['create'], create, limits, defaults),
+    create: createSettings(fields['create'], create, limits, creator),
     rewindTo: -1,
     window: fields['window'],
     ...(fields['imported'] === undefined ? {} : { imported: originalTimes(fields['imported']) }),
@@ -127,16 +127,16 @@ export function parseEdit(body: Buffer, limits: IngestLimits): { readonly messag
   return { message: withoutTime(message), ifVersion: integer(fields['if_version'], 'if_version', VERSION) };
 }
 
-/** The field `create` of a write, and its text. Null: it creates nothing. */
-export function createSettings(value: unknown, text: Buffer, limits: Pick<IngestLimits, 'depthMax'>, defaults?: AppDefaults): NewSettings | null {
+/** The field `create` of a write, and its text. Null: it creates nothing. Throws ApiError forbidden too. */
+export function createSettings(value: unknown, text: Buffer, limits: Pick<IngestLimits, 'depthMax'>, creator: Creator): NewSettings | null {
   if (value === undefined || value === false) return null;
-  if (value === true) return settingsToCreate(withAppDefaults({}, null, defaults));
+  if (value === true) return settingsToCreate(firstSettings({}, creator));
   if (!isObject(value)) throw invalid('create', 'create must be true or an object with settings as in PUT /v1/contexts/:id.');
   try {
-    return settingsToCreate(withAppDefaults(parsePut(text, limits), null, defaults));
+    return settingsToCreate(firstSettings(parsePut(text, limits), creator));
   } catch (error) {
     const path = error instanceof ApiError ? error.fields['path'] : undefined;
-    throw error instanceof ApiError ? new ApiError(error.code, error.message, { path: path === undefined ? 'create' : `create.${String(path)}` }) : error;
+    throw error instanceof ApiError && error.code !== 'forbidden' ? new ApiError(error.code, error.message, { path: path === undefined ? 'create' : `create.${String(path)}` }) : error;
   }
 }
 

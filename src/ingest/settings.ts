@@ -1,6 +1,7 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
+import { isDeepStrictEqual } from 'node:util';
 import { METADATA_BYTES_MAX } from '../messages/message-limits.ts';
-import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, NO_BUDGET, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, defaultLimit, NO_BUDGET, POLICY_LIMIT_MAX, settersOf, SKIP_KINDS_MAX, type AppLink, type ContextConfig, type Policy, type SetSettings, type Setter, type Setters, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../messages/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
@@ -11,11 +12,17 @@ import { closed, invalid, shorten, validate, type Schema, type ValueOf } from '.
 import { parseFields } from './scanner.ts';
 
 /** PUT body after validation; absent fields do not change. The policy is complete, and the numbers of the metadata survive a double. */
-export interface PutSettings extends Partial<ContextConfig> {
+export interface PutSettings extends Partial<Omit<ContextConfig, 'setBy' | 'app'>> {
+  /** The setters that change. */
+  readonly setBy?: Partial<Setters>;
+  /** Links the context to this application. */
+  readonly link?: Pick<AppLink, 'name' | 'hasUpstream'>;
   /** The client set policy.config.target_ratio, so mergeSettings must not lower it. */
   readonly targetRatioGiven?: boolean;
-  /** The policy has neither `limit` nor `cache`. */
-  readonly hasDefaultLimit?: boolean;
+  /** The limit that somebody sets. It has a setter of its own, so `policy.limit` does not count. */
+  readonly limit?: number;
+  /** The policy is that of an application's entry, and so its operator's choice. */
+  readonly hasAppPolicy?: boolean;
   /** In place of `metadataText`, for a change that must keep the other fields. */
   readonly metadataPatch?: JsonObject;
 }
@@ -37,7 +44,7 @@ const PIN = {
   pin_first_messages: { type: 'boolean', default: false, description: "Keep the user's messages before the first answer, up to a quarter of the budget. Of the first 64, each that still fits is kept. With budget_tokens, the quarter is of that." },
 } as const;
 const RECALL = { recall_tokens: { type: 'integer', minimum: 0, maximum: 50_000_000, default: 0, description: 'Tokens of the budget, at most half, for earlier messages that match the newest question. A tool call is quoted with the beginning of its result, and a result with its call. A read with full has no such passages.' } } as const;
-const LIMIT = { limit: { type: 'integer', minimum: 1, maximum: POLICY_LIMIT_MAX, default: POLICY_LIMIT_MAX } } as const;
+const LIMIT = { limit: { type: 'integer', minimum: 1, maximum: POLICY_LIMIT_MAX, default: POLICY_LIMIT_MAX, description: `Most messages of a window. With last_n, the default budget and no cache, the default is ${DEFAULT_POLICY.limit}.` } } as const;
 const SKIP_KINDS = { skip_kinds: { type: 'array', minItems: 1, maxItems: SKIP_KINDS_MAX, items: { type: 'string', minLength: 1, maxLength: 128 }, default: DEFAULT_SKIP_KINDS } } as const;
 const SUMMARY = {
   instructions: { type: 'string', minLength: 1, maxLength: 8192, description: 'For the model that writes the summary; replaces the default.' },
@@ -52,6 +59,10 @@ export const POLICIES = {
   summary: policySchema('summary', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...RECALL, ...SAVINGS_FIELDS, ...SUMMARY }),
 } as const satisfies Readonly<Record<Strategy, Schema>>;
 
+const SETTER = { type: 'string', enum: ['caller', 'app', 'default'] } as const;
+/** The fields of `set_by`. */
+export const SET_BY = { token_budget: { type: 'string', enum: [...SETTER.enum, 'model'] }, limit: SETTER, policy: SETTER, ttl_seconds: SETTER } as const;
+
 export const PUT_BODY = {
   ...closed({
     token_budget: { type: 'integer', minimum: 1, maximum: 100_000_000, description: `${DEFAULT_CONFIG.tokenBudget} for a new context.` },
@@ -61,6 +72,7 @@ export const PUT_BODY = {
     model: { type: ['string', 'null'], maxLength: 128, pattern: MODEL_NAME.source, description: "Selects the tokenizer and the dialect; null: the server's default." },
     dialect: { type: ['string', 'null'], enum: [...DIALECTS, null], description: 'Family of models that provider formats are fitted to; null: that of model.' },
     ttl_seconds: { type: ['integer', 'null'], minimum: 1, maximum: TEN_YEARS_SECONDS, description: 'The context is erased this long after its last write; null: never.' },
+    set_by: { ...closed(SET_BY, []), description: 'For a copy of another context: who had set the settings in this body. The default is caller.' },
   }, []),
   examples: [{ token_budget: 8000, metadata: { user: 'u-17' } }],
 } as const;
@@ -91,10 +103,20 @@ function putSettings(fields: ValueOf<typeof PUT_BODY>, texts: ReadonlyMap<string
   if (model != null && !MODEL_NAME.test(model)) {
     throw invalid('model', `model ${JSON.stringify(shorten(model))} is not a model name. Use visible ASCII characters without spaces, such as gpt-5.`);
   }
+  const policy = fields.policy === undefined ? undefined : parsePolicy(fields.policy, triggerRatio ?? 1);
+  const { set_by: given = {} } = fields;
+  const setter = (name: keyof typeof SET_BY): Setter => (given[name] as Setter | undefined) ?? 'caller';
+  const setBy: Partial<Setters> = {
+    ...(tokenBudget !== undefined && { tokenBudget: setter('token_budget') }),
+    // A policy is replaced as a whole, so one without a limit ends the choice of a limit.
+    ...(policy && { policy: setter('policy'), limit: policy.limit === undefined ? 'default' : setter('limit') }),
+    ...(ttl !== undefined && { ttlSeconds: setter('ttl_seconds') }),
+  };
   return {
+    ...(Object.keys(setBy).length > 0 && { setBy }),
     ...(tokenBudget === undefined ? {} : { tokenBudget }),
     ...(triggerRatio === undefined ? {} : { triggerRatio }),
-    ...(fields.policy === undefined ? {} : parsePolicy(fields.policy, triggerRatio ?? 1)),
+    ...policy,
     // Copied: a view would keep the whole request body in memory with the context's cached settings.
     ...(fields.metadata === undefined ? {} : { metadataText: Uint8Array.from(checkMetadata(texts)) }),
     ...(model === undefined ? {} : { model: model ?? '' }),
@@ -120,20 +142,35 @@ export function parseMessagePatch(body: Buffer, limits: { readonly depthMax: num
   return escapeReferences(Buffer.from(String(texts.get('metadata')).trim()));
 }
 
+/** One change after another. */
+export function withChange(first: PutSettings, next: PutSettings): PutSettings {
+  const both = { ...first, ...next };
+  return first.setBy === undefined ? both : { ...both, setBy: { ...first.setBy, ...next.setBy } };
+}
+
+export function settersAfter(current: SetSettings | null, { setBy }: PutSettings): Setters {
+  return { ...settersOf(current ?? DEFAULT_CONFIG), ...setBy };
+}
+
+/** Whether the context's default limit is not yet that of its budget and policy. Any change of its settings corrects that. */
+export function hasOutdatedLimit(current: SetSettings): boolean {
+  const { limit, tokenBudget } = settersOf(current);
+  return limit === 'default' && current.policy.limit !== defaultLimit(current.policy, tokenBudget);
+}
+
 /**
  * Merges a change with the settings in force (null: the context is new). A target_ratio that the change does not set
  * follows trigger_ratio down. Throws ApiError invalid_request if one that it sets is above trigger_ratio.
  */
 export function mergeSettings(current: ContextConfig | null, settings: PutSettings): ContextConfig {
-  const tokenBudget = settings.tokenBudget ?? (current?.givenBudget || (current ?? DEFAULT_CONFIG).tokenBudget);
-  // Released clients return the whole history only if a context has the default budget and a limit of 400.
-  const isPlain = tokenBudget === DEFAULT_CONFIG.tokenBudget && (settings.policy ?? DEFAULT_POLICY).strategy === DEFAULT_POLICY.strategy;
-  const before = current ?? (isPlain ? DEFAULT_CONFIG : { ...DEFAULT_CONFIG, policy: { ...DEFAULT_POLICY, limit: POLICY_LIMIT_MAX } });
-  // Clients send their settings again and again. That must not change a stored limit of 400.
-  const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
-  const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
+  const before = current ?? DEFAULT_CONFIG;
+  const tokenBudget = settings.tokenBudget ?? (before.givenBudget || before.tokenBudget);
+  const setBy = settersAfter(current, settings);
+  const named = settings.policy ?? before.policy;
+  const policy = { ...named, limit: setBy.limit === 'default' ? defaultLimit(named, setBy.tokenBudget) : (settings.limit ?? before.policy.limit) };
+  const link = settings.link ?? before.app;
   // An application's policy serves conversations of any budget. Reads limit what does not fit.
-  const mustFit = tokenBudget !== NO_BUDGET && settings.app?.followsPolicy !== true;
+  const mustFit = tokenBudget !== NO_BUDGET && setBy.policy !== 'app' && settings.hasAppPolicy !== true;
   if (mustFit && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
   // Only a new value is checked. If the budget is lowered later, reads limit recall to half of it.
   const isRecallChanged = policy.recallTokens !== current?.policy.recallTokens;
@@ -145,7 +182,8 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   return {
     ...(dialect === undefined ? {} : { dialect }),
     ...(settings.fit === undefined ? {} : { fit: settings.fit }),
-    ...(settings.app === undefined ? {} : { app: settings.app }),
+    ...(link && { app: { name: link.name, followsTtl: setBy.ttlSeconds !== 'caller', followsPolicy: setBy.policy !== 'caller', hasUpstream: link.hasUpstream } }),
+    setBy,
     tokenBudget,
     triggerRatio,
     policy: fitTarget(policy, triggerRatio, settings.policy !== undefined && settings.targetRatioGiven === true),
@@ -155,16 +193,28 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   };
 }
 
-/** The settings with which a write creates its context. They name a budget only if the client has. */
+/** The settings with which a write creates its context. They name no default budget: without `setBy`, that would choose it. */
 export function settingsToCreate(settings: PutSettings): NewSettings {
   const { tokenBudget, ...others } = mergeSettings(null, settings);
-  return settings.tokenBudget === undefined ? others : { ...others, tokenBudget };
+  return others.setBy?.tokenBudget === 'default' ? others : { ...others, tokenBudget };
+}
+
+/** The settings of the `put` that makes this change. The four that have setters come with these, or not at all if none changes. */
+export function settingsToStore(current: ContextConfig | null, change: PutSettings): Partial<ContextConfig> {
+  if (current === null) return settingsToCreate(change);
+  const merged = mergeSettings(current, change);
+  const { tokenBudget, triggerRatio, model, dialect, fit } = change;
+  const metadataText = change.metadataPatch === undefined ? change.metadataText : merged.metadataText;
+  const { policy, ttlSeconds, app, setBy } = merged;
+  const isBudgetKept = tokenBudget === undefined || tokenBudget === (current.givenBudget ?? current.tokenBudget);
+  const isKept = isBudgetKept && isDeepStrictEqual([policy, ttlSeconds, app, setBy], [current.policy, current.ttlSeconds, current.app, settersOf(current)]);
+  const named = { triggerRatio, metadataText, model, dialect, fit, ...(!isKept && { tokenBudget, policy, ttlSeconds, app, setBy }) };
+  return Object.fromEntries(Object.entries(named).filter(([, value]) => value !== undefined));
 }
 
 /** Every write of settings passes here. Throws ApiError forbidden if the caller's `rights` do not allow them. */
-export function assertStorable({ policy, app }: Pick<PutSettings, 'policy' | 'app'>, rights: readonly Right[]): void {
-  // The policy of an application is its operator's choice.
-  if (policy?.strategy === 'summary' && app?.followsPolicy !== true && !rights.includes('generate')) {
+export function assertStorable({ policy, hasAppPolicy }: Pick<PutSettings, 'policy' | 'hasAppPolicy'>, rights: readonly Right[]): void {
+  if (policy?.strategy === 'summary' && hasAppPolicy !== true && !rights.includes('generate')) {
     throw new ApiError('forbidden', 'The policy summary calls a model, which needs the right "generate". GET /v1/access shows your rights.');
   }
 }
@@ -176,7 +226,7 @@ export function patchMetadataText(current: Uint8Array, patch: JsonObject): Buffe
   return text;
 }
 
-function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy; targetRatioGiven: boolean; hasDefaultLimit: boolean } {
+function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy; targetRatioGiven: boolean; limit?: number } {
   const { config: givenConfig, ...others } = given;
   // Clients may send an unset object as null.
   const value = givenConfig === null ? others : given;
@@ -197,7 +247,7 @@ function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy;
     ...(strategy === 'summary' && { summary: { instructions: config.instructions ?? '', tokens: config.summary_tokens ?? 0 } }),
   };
   const targetRatioGiven = config.target_ratio !== undefined;
-  return { policy: fitTarget(policy, triggerRatio, targetRatioGiven), targetRatioGiven, hasDefaultLimit: config.limit === undefined && config.cache == null };
+  return { policy: fitTarget(policy, triggerRatio, targetRatioGiven), targetRatioGiven, ...(config.limit !== undefined && { limit: config.limit }) };
 }
 
 function fitTarget(policy: Policy, triggerRatio: number, isGiven: boolean): Policy {

@@ -18,5 +18,5 @@ export {
   withItems,
 } from './render.ts';
 export * from './reply-errors.ts';
-export { contextInfo } from './values.ts';
+export { contextInfo, setSettingsOf } from './values.ts';
 export type { AppLabels, ChangeTimes, ContextInfo, OpenDraft, WindowFields } from './values.ts';

@@ -1,7 +1,7 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
 import { parseExact } from '../base/exact-json.ts';
 import { decoded } from '../base/codec.ts';
-import { CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, isShared, retainedFields, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
+import { settersOf, type SetSettings, CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, isShared, retainedFields, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 
@@ -119,6 +119,12 @@ export function fitOf({ fit, givenBudget }: ContextConfig) {
   return { model, size: size || null, learnt_at: learntAt === 0 ? null : timestamp(learntAt), budget, is_budget_set: givenBudget !== NO_BUDGET };
 }
 
+/** Who has set the settings, as the API shows it. */
+export function setByOf(config: SetSettings) {
+  const { tokenBudget, limit, policy, ttlSeconds } = settersOf(config);
+  return { token_budget: tokenBudget, limit, policy, ttl_seconds: ttlSeconds };
+}
+
 /** Null unless the context has met settings of its application. */
 export function appOf({ app }: ContextConfig) {
   if (app === undefined) return null;
@@ -149,7 +155,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
     ),
     config.metadataText,
     Buffer.from(
-      `${optionalField('retained', retained)}${shared ? ',"shared":true' : ''},"ttl_seconds":${config.ttlSeconds === 0 ? 'null' : config.ttlSeconds},"version":${header.version},"config_revision":${header.configRevision},"last_seq":${header.lastSeq},"message_count":${header.lastSeq - header.removedCount},"archived_seq":${header.archivedSeq},"trimmed_seq":${header.trimmedSeq},` +
+      `${optionalField('retained', retained)}${shared ? ',"shared":true' : ''},"ttl_seconds":${config.ttlSeconds === 0 ? 'null' : config.ttlSeconds},"set_by":${text(setByOf(config))},"version":${header.version},"config_revision":${header.configRevision},"last_seq":${header.lastSeq},"message_count":${header.lastSeq - header.removedCount},"archived_seq":${header.archivedSeq},"trimmed_seq":${header.trimmedSeq},` +
         `"used_tokens":${usedTokens(header.window.tokens, header)},"needs_compaction":${needsCompaction},` +
         `"calibration":${calibrationRatio(header.calibration)},"fixed_tokens":${header.fixedTokens},"last_usage":${usageText(header.lastUsage)},` +
         (header.checksumKey === undefined ? '' : `"checksum_key":${text(header.checksumKey)},`) +

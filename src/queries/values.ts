@@ -1,7 +1,7 @@
 /** Answers of reads as values, for callers within the server. Names are those of the API. */
 import type { JsonObject } from '../base/json.ts';
-import { DEFAULT_CONFIG } from '../contexts/index.ts';
-import type { ContextConfig, ContextHeader, Strategy } from '../contexts/index.ts';
+import { settersOf } from '../contexts/index.ts';
+import type { ContextConfig, ContextHeader, SetSettings, Strategy } from '../contexts/index.ts';
 import { appOf, belongingOf, fitOf, policyOf } from './render.ts';
 
 export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
@@ -14,7 +14,9 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly model?: string | null;
   readonly dialect?: string;
   readonly token_budget: number;
-  /** The budget is the default, and nobody is known to have chosen it. */
+  /** As they are stored, for planning a change. */
+  readonly settings: SetSettings;
+  /** Only nodes of 0.5.0 read it. */
   readonly hasDefaultBudget?: boolean;
   readonly trigger_ratio?: number;
   readonly ttl_seconds?: number | null;
@@ -61,6 +63,17 @@ export interface WindowFields {
   readonly token_budget: number;
 }
 
+export function setSettingsOf(config: ContextConfig): SetSettings {
+  const {
+    metadataText: _text,
+    model: _model,
+    dialect: _dialect,
+    ownership: _owner,
+    ...set
+  } = config;
+  return set;
+}
+
 export function contextInfo(config: ContextConfig, header: ContextHeader): ContextInfo {
   const { checksumKey, forkedFrom } = header;
   const budget = config.givenBudget || config.tokenBudget;
@@ -72,7 +85,8 @@ export function contextInfo(config: ContextConfig, header: ContextHeader): Conte
     last_seq: header.lastSeq,
     model: config.model || null,
     token_budget: budget,
-    hasDefaultBudget: budget === DEFAULT_CONFIG.tokenBudget && config.givenBudget === undefined,
+    settings: setSettingsOf(config),
+    hasDefaultBudget: settersOf(config).tokenBudget === 'default',
     trigger_ratio: config.triggerRatio,
     ttl_seconds: config.ttlSeconds || null,
     fixed_tokens: header.fixedTokens,

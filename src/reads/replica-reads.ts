@@ -2,7 +2,7 @@
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { authoredAnswer } from './share-of-person.ts';
-import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, incarnationOf, isCold, lastMessageAt, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, incarnationOf, isCold, lastMessageAt, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, CHOICE_FORMAT, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -232,7 +232,8 @@ function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVer
 function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
   const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkTagger(query.to));
   if ('ok' in command) throw replyError(source.id, command);
-  return Buffer.from(encodeCommand(command, COMMAND_FORMAT_MIN));
+  // The asking node may be of 0.5.0, unless setters are stored.
+  return Buffer.from(encodeCommand(command, command.plan?.config.setBy === undefined ? COMMAND_FORMAT_MIN : CHOICE_FORMAT));
 }
 
 /** f64 last seq of the export, f64 next seq (0: none), then one message a line. */

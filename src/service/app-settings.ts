@@ -1,36 +1,16 @@
-/**
- * The retention and the policy that a context takes from its application. Its link tells which of
- * them follow the file. Without a link, those do that have the default or the file's value.
- */
-import { isDeepStrictEqual } from 'node:util';
+/** Which application a context belongs to, and whether its settings are behind that entry. */
 import { isTenantName } from '../base/tenant-names.ts';
-import type { AppSettings } from '../config/apps-file.ts';
 import type { Apps } from '../config/apps.ts';
+import { APP_FIELD, labelledFields, type ContextConfig } from '../contexts/index.ts';
 import {
-  APP_FIELD,
-  labelledFields,
-  type ContextConfig,
-  DEFAULT_POLICY,
-  type AppLink,
-  type Policy,
-} from '../contexts/index.ts';
-import { EVERY_APP, isPlain, settingsOf, type PutSettings } from '../ingest/index.ts';
+  EVERY_APP,
+  hasOutdatedLimit,
+  settingsToStore,
+  withAppDefaults,
+  type AppDefaults,
+  type PutSettings,
+} from '../ingest/index.ts';
 import type { ContextInfo } from '../queries/index.ts';
-
-type GivenPolicy = NonNullable<AppSettings['policy']>;
-
-const PLAIN: GivenPolicy = { strategy: DEFAULT_POLICY.strategy };
-
-interface AppCall {
-  readonly name: string;
-  readonly settings: AppSettings;
-  /** By the call's headers. */
-  readonly asked?: { readonly policy?: GivenPolicy; readonly recall_tokens?: number };
-}
-
-function shapesContexts({ ttlSeconds, policy, upstream }: AppSettings): boolean {
-  return (ttlSeconds ?? policy ?? upstream) !== undefined;
-}
 
 type Labelled = Pick<ContextInfo, 'metadata' | 'retained'>;
 
@@ -48,45 +28,24 @@ export function appNameIn(
   return linked === EVERY_APP ? labelledApp(context) : linked;
 }
 
-/** Completes the `change` that a call makes by itself. `info` null: the context is new. */
-export function withAppSettings(
-  change: PutSettings | null,
-  info: ContextInfo | null,
-  call: AppCall,
-): PutSettings | null {
-  const { name, settings } = call;
-  const link = linkOf(info);
-  if (link === undefined && !shapesContexts(settings)) return change;
-  if (info !== null && (appNameIn(info) ?? name) !== name) return change;
+/** The check that precedes each write of messages. */
+export class Following {
+  /** The entries with which settings were found current, so that appends parse no metadata. */
+  readonly #checked = new WeakMap<ContextConfig, AppDefaults>();
 
-  const { followsTtl, ...ttl } = ttlChange(info, settings);
-  const { followsPolicy, ...policy } = policyChange(change ?? {}, info, call);
-  // A call without an application goes to the node's own upstream.
-  const hasUpstream = settings.upstream !== undefined && name !== EVERY_APP;
-  const app = { name, followsTtl, followsPolicy, hasUpstream };
-  const changes = { ...change, ...ttl, ...policy };
-  const isUnchanged = Object.keys(changes).length === 0 && isDeepStrictEqual(app, link);
-  return isUnchanged ? null : { ...changes, app };
-}
+  /** The settings that a write of messages must store first. Empty if there are none. */
+  static changeOf(current: ContextConfig, all: AppDefaults | undefined): Partial<ContextConfig> {
+    const change = settingsToStore(current, withAppDefaults({}, current, all, 'messages'));
+    return change.setBy === undefined ? {} : change;
+  }
 
-function ttlChange(info: ContextInfo | null, { ttlSeconds = 0 }: AppSettings) {
-  const stored = info?.ttl_seconds ?? 0;
-  const followsTtl = linkOf(info)?.followsTtl ?? (stored === 0 || stored === ttlSeconds);
-  return { followsTtl, ...(followsTtl && stored !== ttlSeconds && { ttlSeconds }) };
-}
-
-function policyChange(
-  change: PutSettings,
-  info: ContextInfo | null,
-  call: AppCall,
-): PutSettings & Pick<AppLink, 'followsPolicy'> {
-  const policy = wantedPolicy(call, change.triggerRatio ?? info?.trigger_ratio ?? 1);
-  if (policy === null) return { followsPolicy: false };
-  const stored = parse(info?.policy ?? PLAIN);
-  const isCurrent = call.settings.policy ? isDeepStrictEqual(stored, policy) : isPlain(stored);
-  const followsPolicy = linkOf(info)?.followsPolicy ?? (isCurrent || isPlain(stored));
-  if (!followsPolicy || (isCurrent && change.policy === undefined)) return { followsPolicy };
-  return { followsPolicy, policy, hasDefaultLimit: false, targetRatioGiven: false };
+  isBehind(current: ContextConfig, all: AppDefaults | undefined): boolean {
+    if (all === undefined) return hasOutdatedLimit(current);
+    if (this.#checked.get(current) === all) return false;
+    if (Following.changeOf(current, all).setBy !== undefined) return true;
+    this.#checked.set(current, all);
+    return false;
+  }
 }
 
 interface Put {
@@ -98,44 +57,15 @@ interface Put {
 }
 
 /**
- * Links a context of an application when a client turns its expiry off. Without a link, that choice
- * looks like the default, which follows the file.
+ * Links a context of an application when a caller turns its expiry off. Only the link records that
+ * choice while a cluster has nodes of 0.5.0, and the export of 0.5.0 reads it there.
  */
 export function withOwnTtl(change: PutSettings, { current, merged, apps }: Put): PutSettings {
-  if (change.ttlSeconds !== 0) return change;
+  const isExempt = change.ttlSeconds === 0 && change.setBy?.ttlSeconds === 'caller';
+  if (!isExempt || (change.link ?? current?.app) !== undefined) return change;
   const label =
     labelledFields(merged).get(APP_FIELD) || labelledFields(current).get(APP_FIELD) || '';
   const isCovered = label === '' ? apps?.of(EVERY_APP).ttlSeconds : isTenantName(label);
   if (!isCovered) return change;
-  const name = label || EVERY_APP;
-  // An import creates a context with all its settings, also those that it took from the file.
-  const followsPolicy = (current === null || change.policy === undefined) && isPlain(merged.policy);
-  return { ...change, app: { name, followsTtl: false, followsPolicy, hasUpstream: false } };
-}
-
-/** Null if the call's headers choose a policy of their own. */
-function wantedPolicy({ settings, asked = {} }: AppCall, triggerRatio: number): Policy | null {
-  const { policy: named, recall_tokens } = asked;
-  if (named !== undefined && named.strategy !== settings.policy?.strategy) return null;
-  if (recall_tokens !== undefined && (settings.policy?.strategy ?? 'manual') === 'manual')
-    return null;
-  const { strategy, config } = settings.policy ?? PLAIN;
-  const recall = recall_tokens !== undefined && { recall_tokens };
-  const policy = parse({ strategy, config: { pin_first_messages: true, ...config, ...recall } });
-  return { ...policy, targetRatio: Math.min(policy.targetRatio, triggerRatio) };
-}
-
-function linkOf(info: ContextInfo | null): AppLink | undefined {
-  if (info?.app === undefined) return undefined;
-  const { name, follows } = info.app;
-  return {
-    name,
-    followsTtl: follows.includes('ttl_seconds'),
-    followsPolicy: follows.includes('policy'),
-    hasUpstream: follows.includes('upstream'),
-  };
-}
-
-function parse(policy: GivenPolicy): Policy {
-  return settingsOf({ policy }).policy ?? DEFAULT_POLICY;
+  return { ...change, link: { name: label || EVERY_APP, hasUpstream: false } };
 }

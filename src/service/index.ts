@@ -13,4 +13,4 @@ export type { Reading, StoredMessage, WindowFormat, WindowParts } from './typed-
 export { assertCompatible, cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';
 export type { Thaws } from './thaws.ts';
-export { appNameIn, labelledApp, withAppSettings } from './app-settings.ts';
+export { appNameIn, labelledApp } from './app-settings.ts';

@@ -6,16 +6,16 @@ import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { parseExact } from '../base/exact-json.ts';
 import type { ClientName } from '../base/fair-queue.ts';
-import { DEFAULT_CONFIG } from '../contexts/index.ts';
 import { splitList, type MessageList } from '../ingest/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
 import type { AttachmentForm, Attachments } from './attachments.ts';
-import type {
-  ChangeTimes,
-  ContextInfo,
-  Freshness,
-  OpenDraft,
-  WindowFields,
+import {
+  setSettingsOf,
+  type ChangeTimes,
+  type ContextInfo,
+  type Freshness,
+  type OpenDraft,
+  type WindowFields,
 } from '../queries/index.ts';
 import { decodeSettings, type Reads } from '../reads/index.ts';
 
@@ -64,12 +64,11 @@ export class TypedReads {
 
   async info(id: string, freshness: Freshness): Promise<ContextInfo> {
     const answer = await this.#reads.read(id, { verb: 'get', asValue: true }, freshness);
-    if (answer.info !== undefined) return answer.info;
-    const info: ContextInfo = JSON.parse(String(answer.body));
-    if (info.token_budget !== DEFAULT_CONFIG.tokenBudget) return info;
+    const info: ContextInfo = answer.info ?? JSON.parse(String(answer.body));
+    // A node of 0.5.0 leaves the settings out.
+    if (Object.hasOwn(info, 'settings')) return info;
     const stored = await this.#reads.read(id, { verb: 'settings' }, freshness);
-    const { config } = decodeSettings(stored.body);
-    return { ...info, hasDefaultBudget: config.givenBudget === undefined };
+    return { ...info, settings: setSettingsOf(decodeSettings(stored.body).config) };
   }
 
   /** Null from a node of an earlier release. */

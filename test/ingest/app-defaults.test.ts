@@ -1,50 +1,197 @@
-/** Which settings an entry with the scope `all` adds to a client's write. */
+/** Who has set a context's settings after its writes, and what the others follow. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defaultsIn, parseApps } from '../../src/config/apps-file.ts';
-import { withSettings, type ContextConfig } from '../../src/contexts/index.ts';
-import { mergeSettings, settingsOf, withAppDefaults } from '../../src/ingest/index.ts';
+import {
+  decodeConfig,
+  DEFAULT_CONFIG,
+  DEFAULT_POLICY,
+  encodeConfig,
+  NO_BUDGET,
+  settersOf,
+  withSettings,
+  type ContextConfig,
+} from '../../src/contexts/index.ts';
+import {
+  firstSettings,
+  forkedWithDefaults,
+  settingsOf,
+  settingsToStore,
+  withAppDefaults,
+} from '../../src/ingest/index.ts';
+import { Following } from '../../src/service/app-settings.ts';
 
-const FILE = {
+const fileOf = (apps: object) => defaultsIn(parseApps(apps, assert.fail));
+const shop = (entry: object) => fileOf({ shop: { scope: 'all', ...entry } });
+const DEFAULTS = fileOf({
   '*': { scope: 'all', ttl_seconds: 90 },
   shop: { ttl_seconds: 30, policy: { strategy: 'summary' }, token_budget: 16_000 },
   apart: { scope: 'url' },
   local: { ttl_seconds: 7, upstream: { url: 'http://127.0.0.1:1/v1' } },
-};
-const DEFAULTS = defaultsIn(parseApps(FILE, assert.fail));
+});
+const NONE = fileOf({});
 const of = (app: string) => ({ metadata: { app } });
+const lastN = (config: object) => ({ policy: { strategy: 'last_n', config } });
 
-function after(bodies: readonly Record<string, unknown>[], first: ContextConfig | null = null) {
-  let config = first;
-  for (const body of bodies) {
-    const change = withAppDefaults(settingsOf(body), config, DEFAULTS);
-    config = config === null ? mergeSettings(null, change) : withSettings(config, change);
-  }
-  return `${config?.ttlSeconds} ${config?.policy.strategy} ${config?.tokenBudget}`;
+function stored(config: ContextConfig, change: Partial<ContextConfig>): ContextConfig {
+  return decodeConfig(encodeConfig(withSettings(config, change))) ?? assert.fail();
 }
 
-test('a context follows the entry that its metadata names, except where its client has chosen', () => {
-  const own = { ttl_seconds: 5, policy: { strategy: 'manual' }, token_budget: 99 };
+function put(bodies: readonly Record<string, unknown>[], all = NONE, first?: ContextConfig) {
+  let config = first ?? null;
+  for (const body of bodies) {
+    const change = withAppDefaults(settingsOf(body), config, all);
+    config = stored(config ?? DEFAULT_CONFIG, settingsToStore(config, change));
+  }
+  return config ?? assert.fail();
+}
+
+function append(config: ContextConfig, all: typeof NONE | undefined): ContextConfig {
+  const following = new Following();
+  const isBehind = following.isBehind(config, all);
+  const next = isBehind ? stored(config, Following.changeOf(config, all)) : config;
+  assert.equal(following.isBehind(next, all), false, 'the next append has nothing to store');
+  return next;
+}
+
+/** Budget, limit, strategy and retention. A chosen one has a `!`. */
+function shown(config: ContextConfig): string {
+  const { tokenBudget, limit, policy, ttlSeconds } = settersOf(config);
+  const values = [
+    config.tokenBudget,
+    config.policy.limit,
+    config.policy.strategy,
+    config.ttlSeconds,
+  ];
+  const setters = [tokenBudget, limit, policy, ttlSeconds];
+  return values.map((value, i) => `${value}${setters[i] === 'caller' ? '!' : ''}`).join(' ');
+}
+
+test('the default limit is 400 only with last_n and a budget that nobody gave', () => {
+  const summary = { policy: { strategy: 'summary' } };
   const rows = [
-    [[{}], '90 last_n 8000'],
-    [[of('unlisted')], '90 last_n 8000'],
-    [[of('apart')], '0 last_n 8000'],
-    [[of('shop')], '30 summary 16000'],
-    [[{}, of('shop'), { metadata: { title: 'T' } }], '30 summary 8000'],
-    [[{ ...of('shop'), ...own }, {}], '5 manual 99'],
-    [[{ ttl_seconds: null }, of('shop')], '0 summary 8000'],
-    [[of('local'), of('shop')], '7 last_n 8000'],
+    [[{}], '8000 400 last_n 0'],
+    [[lastN({})], '8000 400 last_n! 0'],
+    [[{ token_budget: 8000 }], '8000! 10000 last_n 0'],
+    [[{}, { token_budget: 128_000 }], '128000! 10000 last_n 0'],
+    [[{}, summary], '8000 10000 summary! 0'],
+    [[summary, lastN({})], '8000 400 last_n! 0'],
+    [[lastN({ cache: 'openai' })], '8000 10000 last_n! 0'],
+    [[lastN({ limit: 400 }), { token_budget: 128_000 }], '128000! 400! last_n! 0'],
+    [[lastN({ limit: 10_000 }), {}], '8000 10000! last_n! 0'],
+    [[lastN({ limit: 50 }), lastN({})], '8000 400 last_n! 0'],
   ] as const;
-  for (const [bodies, expected] of rows) assert.equal(after(bodies), expected);
+  for (const [bodies, expected] of rows) assert.equal(shown(put(bodies)), expected);
 });
 
-test('an older context takes the retention at its next change, unless it has its own', () => {
-  const older = (fields: object) => mergeSettings(null, settingsOf({ ...fields }));
-  assert.equal(after([{}], older({})), '90 last_n 8000');
-  assert.equal(after([{}], older({ ttl_seconds: 500 })), '500 last_n 8000');
+test('a context follows the entry that its metadata names, except where its caller has chosen', () => {
+  const own = { ttl_seconds: 30, token_budget: 8000, ...lastN({ limit: 400 }) };
+  const rows = [
+    [[{}], '8000 400 last_n 90'],
+    [[of('unlisted')], '8000 400 last_n 90'],
+    [[of('apart')], '8000 400 last_n 0'],
+    [[of('shop')], '16000 10000 summary 30'],
+    [[{}, of('shop'), { metadata: { title: 'T' } }], '16000 10000 summary 30'],
+    [[of('shop'), of('other')], '8000 400 last_n 90'],
+    [[{ ...of('shop'), ...own }, of('other')], '8000! 400! last_n! 30!'],
+    [[{ ttl_seconds: null }, of('shop')], '16000 10000 summary 0!'],
+    [[of('local'), of('shop')], '8000 400 last_n 7'],
+  ] as const;
+  for (const [bodies, expected] of rows) assert.equal(shown(put(bodies, DEFAULTS)), expected);
+});
+
+test('an append follows an entry that comes, changes and goes away', () => {
+  let config = put([of('shop')]);
+  for (const [all, expected] of [
+    [shop({ token_budget: 8000 }), '8000 10000 last_n 0'],
+    [shop({ token_budget: 500, ...lastN({ limit: 20 }) }), '500 20 last_n 0'],
+    [
+      shop({ policy: { strategy: 'summary', config: { cache: 'openai' } } }),
+      '8000 10000 summary 0',
+    ],
+    [shop({ token_budget: 900, policy: { strategy: 'manual' } }), '900 10000 manual 0'],
+    [undefined, '900 10000 manual 0'],
+    [shop({ scope: 'url', token_budget: 5, ...lastN({}) }), '900 10000 manual 0'],
+    [NONE, '8000 400 last_n 0'],
+  ] as const) {
+    config = append(config, all);
+    assert.equal(shown(config), expected);
+  }
+});
+
+test('an append lengthens or ends an expiry, but neither begins nor shortens one', () => {
+  const expiring = put([of('shop')], shop({ ttl_seconds: 50 }));
+  const ttlAfter = (config: ContextConfig, ttl_seconds: number | null) =>
+    append(config, shop({ ttl_seconds })).ttlSeconds;
+  assert.deepEqual(
+    [10, 90, null].map((ttl) => ttlAfter(expiring, ttl)),
+    [50, 90, 0],
+  );
+  assert.equal(ttlAfter(put([of('shop')]), 10), 0);
+  assert.equal(put([{}], shop({ ttl_seconds: 10 }), expiring).ttlSeconds, 10);
+});
+
+test("a budget that an entry drops returns to the model's size, if that is known", () => {
+  const fit = { model: 'm', size: 6000, learntAt: 0, budget: 4999 };
+  const fitted = stored(put([of('shop')], shop({ token_budget: 900 })), { fit });
+  const config = append(append(fitted, shop({ token_budget: 700 })), NONE);
+  assert.deepEqual(
+    [shown(config), settersOf(config).tokenBudget],
+    ['4999 10000 last_n 0', 'model'],
+  );
+});
+
+test('a fork keeps the choices of its source', () => {
+  const source = put([{ ...of('shop'), token_budget: 8000, ...lastN({ limit: 400 }) }]);
+  assert.equal(shown(forkedWithDefaults(source, DEFAULTS)), '8000! 400! last_n! 30');
+});
+
+test('a copy keeps the setters that its body names, and they give it no right', () => {
+  const set_by = { token_budget: 'model', limit: 'default', policy: 'app' };
+  const body = { token_budget: 111_616, ...lastN({ limit: 10_000 }), set_by };
+  assert.equal(shown(put([body])), '111616 10000 last_n 0');
+  const summary = settingsOf({ policy: { strategy: 'summary' }, set_by });
+  assert.throws(() => firstSettings(summary, { rights: ['write'] }), { code: 'forbidden' });
+});
+
+test('only a key that may write exempts a new context from a later retention', () => {
+  const given = settingsOf({ ttl_seconds: null });
+  const setters = ([['append'], ['write']] as const).map(
+    (rights) => firstSettings(given, { rights }).setBy?.ttlSeconds,
+  );
+  assert.deepEqual(setters, ['default', 'caller']);
+});
+
+test('the values of settings that store no setters tell what was chosen', () => {
+  const app = { name: 'shop', followsTtl: true, followsPolicy: true, hasUpstream: false };
+  const policy = (change: object) => ({ policy: { ...DEFAULT_POLICY, ...change } });
+  const summary = policy({ strategy: 'summary', limit: 50 });
+  const fit = { model: 'm', size: 0, learntAt: 0, budget: 9000 };
+  const rows: [Partial<ContextConfig>, string][] = [
+    [{}, '8000 400 last_n 0'],
+    [{ givenBudget: 8000 }, '8000! 10000 last_n 0'],
+    [{ tokenBudget: 128_000 }, '128000! 10000 last_n 0'],
+    [{ tokenBudget: 9000, givenBudget: NO_BUDGET, fit }, '9000 10000 last_n 0'],
+    [policy({ limit: 10_000 }), '8000 10000! last_n 0'],
+    [{ ...summary, ttlSeconds: 5 }, '8000 50! summary! 5!'],
+    [{ ...summary, ttlSeconds: 5, app }, '8000 50 summary 5'],
+    [{ app: { ...app, followsTtl: false } }, '8000 400 last_n 0!'],
+  ];
+  for (const [fields, expected] of rows) {
+    assert.equal(shown(append({ ...DEFAULT_CONFIG, ...fields }, undefined)), expected);
+  }
+});
+
+test('an older context takes the retention at its next change, unless it has another', () => {
+  const after = (ttlSeconds: number) =>
+    shown(put([{}], DEFAULTS, { ...DEFAULT_CONFIG, ttlSeconds }));
+  assert.deepEqual([0, 90, 500].map(after), [
+    '8000 400 last_n 90',
+    '8000 400 last_n 90',
+    '8000 400 last_n 500!',
+  ]);
 });
 
 test('a scope is url or all', () => {
   assert.throws(() => parseApps({ a: { scope: 'any' } }, assert.fail), /scope must be url or all/);
-  assert.equal(defaultsIn(parseApps({ a: { ttl_seconds: 1 } }, assert.fail)), undefined);
 });

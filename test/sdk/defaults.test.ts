@@ -214,20 +214,19 @@ test('a silent writer keeps its draft alive for 15 minutes', async (t) => {
 });
 
 test('a history is the window under any setting but the defaults', async () => {
-  const config = { limit: 400, target_ratio: 0.5, pin: true };
-  const policy = (change = {}, strategy = 'last_n') => ({
-    policy: { strategy, config: { ...config, ...change } },
-  });
-  const configs = [{ limit: 9 }, { target_ratio: 0.1 }, { pin: false }, { cache: 'openai' }];
-  const changes = [...configs, { max_result_tokens: 9 }].map((change) => policy(change));
-  const info = { token_budget: 8000, trigger_ratio: 0.7, message_count: 1, ...policy() };
+  const set_by = { token_budget: 'default', limit: 'default', policy: 'default' };
+  const setBy = (change: object) => ({ set_by: { ...set_by, ...change } });
+  const info = { token_budget: 8000, trigger_ratio: 0.7, message_count: 1 };
   const messages = [{ state: 'cut' }];
   const explained = { messages, arithmetic: { replacement: { messages: 0 } } };
+  const older = scripted(() => ({ ...info, ...explained }));
+  await assert.rejects(usesWindow(older.chat, undefined), /upgrade the nodes first/);
   for (const [i, change] of [
-    {},
-    { trigger_ratio: 1 },
-    policy({}, 'manual'),
-    ...changes,
+    setBy({ ttl_seconds: 'caller' }),
+    { set_by, trigger_ratio: 1 },
+    ...['caller', 'app', 'model'].map((token_budget) => setBy({ token_budget })),
+    setBy({ limit: 'caller' }),
+    setBy({ policy: 'app' }),
   ].entries()) {
     const { chat } = scripted(() => ({ ...info, ...explained, ...change }));
     assert.equal(await usesWindow(chat, undefined), i > 0, JSON.stringify(change));

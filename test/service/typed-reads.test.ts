@@ -47,7 +47,7 @@ test('a context and its drafts have the values of their JSON', async () => {
   assert.equal(info.hasDefaultBudget, true);
   assert.deepEqual(await reads.remote.info(ID, 'linearizable'), info);
   const parsed = await reads.earlier.info(ID, 'linearizable');
-  assert.deepEqual({ ...parsed, ...info }, parsed);
+  assert.deepEqual({ ...parsed, ...info }, { ...parsed, hasDefaultBudget: true });
   for (const each of Object.values(reads)) {
     assert.partialDeepStrictEqual(await each.openDrafts(ID, 'linearizable'), [
       { draft: 'd', metadata: { request: 'r' } },

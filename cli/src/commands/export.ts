@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline';
 import { Option, type Command } from 'commander';
 import { messageOf } from '../../../src/base/errors.ts';
 import type { Client, ContextEntry, ContextInfo, Message } from '../../../sdk/src/index.ts';
+import { settersIn } from '../../../sdk/src/client/errors.ts';
 import { coversAll } from '../access.ts';
 import { authorize, printResult, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -136,7 +137,7 @@ async function messagesAt(client: Client, path: string, include: 'branches' | 'a
 /** `ttl_seconds: null` is also the default, so an exemption from the application's retention needs its own field. */
 function settingsOf(info: Exported['info']): object {
   const settings = { ...exportedSettings(info), retained: info.retained, shared: info.shared };
-  const hasOwnTtl = info.app !== undefined && !info.app.follows.includes('ttl_seconds');
+  const hasOwnTtl = settersIn(info).ttl_seconds === 'caller';
   return hasOwnTtl && info.ttl_seconds === null ? { ...settings, kept_forever: true } : settings;
 }
 

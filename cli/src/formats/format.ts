@@ -132,8 +132,8 @@ export interface Format {
 
 /** The settings that an export of this store has, and that its import restores. */
 export function exportedSettings(from: JsonObject): Settings {
-  const { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = from;
-  return { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } as Settings;
+  const { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds, set_by } = from;
+  return { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds, set_by } as Settings;
 }
 
 /** A fault of a record, with its remedy. The caller adds the place. */

@@ -36,6 +36,7 @@ import { merged, ownerFields, type Owners } from './owners.ts';
 import { findRepeats, toolIds } from './repeated-calls.ts';
 import { callsOf, type Call } from './usage.ts';
 import { withoutJson } from './unknown-parts.ts';
+import { withOptions } from './setters.ts';
 
 const CONVERSATIONS_MAX = 10_000_000;
 const MESSAGES_MAX = 10_000_000;
@@ -183,7 +184,7 @@ export class Plan {
       const { place, format, createdAt, updatedAt, isKeptForever, retained, isDeleted } = head;
       const [id, formerId] = prefix === '' ? [name, head.formerId] : [prefix + name, undefined];
       const unbilled = callsOf(head.slots);
-      const settings = { ...head.settings, ...this.#options.settings };
+      const settings = withOptions(head.settings, this.#options.settings);
       const own = settings.metadata ?? {};
       // An export of this store keeps its metadata.
       const owners = head.settings?.token_budget === undefined ? (head.owners ?? []) : [];

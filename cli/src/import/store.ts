@@ -1,5 +1,4 @@
 /** Writes the conversations of a plan to the nodes. It compares positions, so it is safe to repeat. */
-import { DEFAULT_POLICY, POLICY_LIMIT_MAX } from '../../../src/contexts/index.ts';
 import {
   FastpacaError,
   type Client,
@@ -7,7 +6,7 @@ import {
   type ContextInfo,
   type Settings,
 } from '../../../sdk/src/index.ts';
-import { hasCode } from '../../../sdk/src/client/errors.ts';
+import { hasCode, settersIn } from '../../../sdk/src/client/errors.ts';
 import { coversContext } from '../../../src/base/rights.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import type { Access } from '../access.ts';
@@ -47,13 +46,6 @@ interface Stored {
   readonly onAdded: (messages: number) => void;
 }
 
-type Policy = NonNullable<Settings['policy']>;
-
-const limitOf = (policy?: Policy): unknown =>
-  (policy?.config as { limit?: unknown } | undefined)?.limit;
-const withLimitMax = (policy: Policy) =>
-  ({ ...policy, config: { ...policy.config, limit: POLICY_LIMIT_MAX } }) as Policy;
-
 export class Store {
   readonly #client: Client;
   readonly #access: Access;
@@ -82,7 +74,7 @@ export class Store {
 
   /** Appends the messages that the conversation lacks, and returns their number. */
   async add(conversation: Conversation, onProgress: (messages: number) => void): Promise<number> {
-    const settings = this.#withLimit(settingsToCreate(conversation));
+    const settings = settingsToCreate(conversation);
     const context = this.#client.context(await this.#idOf(conversation), settings);
     let added = 0;
     const onAdded = (messages: number): void => {
@@ -122,7 +114,7 @@ export class Store {
       return new Map();
     }
     if (info === null && (slots.length === 0 || isKeptForever || retained.length > 0)) {
-      await context.update(this.#withLimit(settingsToCreate(conversation)));
+      await context.update(settingsToCreate(conversation));
     }
     const match = await this.#storedStart(conversation, info);
     if (match === null) {
@@ -134,8 +126,9 @@ export class Store {
       await context.patchMetadata(Object.fromEntries(retained.map((key) => [key, null])));
     }
     // The PUT that creates a context exempts it at once. A repeated import keeps later changes.
-    const isUnlinked = info?.app === undefined && info?.ttl_seconds === null;
-    if (isKeptForever && isUnlinked) await context.update({ ttl_seconds: null });
+    const lacksExemption =
+      isKeptForever && info !== null && settersIn(info).ttl_seconds === 'default';
+    if (lacksExemption) await context.update({ ttl_seconds: null });
     await this.#appendRest(context, conversation, { info, match, onAdded });
     return match.versions;
   }
@@ -186,8 +179,7 @@ export class Store {
   }
 
   async #updateExisting(context: Context, conversation: Conversation, info: ContextInfo) {
-    if (this.#settings !== null)
-      await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
+    if (this.#settings !== null) await context.update(this.#settings);
     // Earlier versions left the owner of rows on their messages.
     const metadata = filtered(conversation.owner, (_, key) => !isFilled(info.metadata[key]));
     if (Object.keys(metadata).length > 0) await context.patchMetadata(metadata);
@@ -209,24 +201,6 @@ export class Store {
         this.#plan.note(place, `recorded usage is not stored: ${error.message}`);
       }
     }
-  }
-
-  /** With --budget, the default limit of messages must not bind before the budget. */
-  #withLimit(settings: Settings): Settings {
-    const policy = settings.policy ?? { strategy: 'last_n' };
-    if (this.#settings?.token_budget === undefined || policy.strategy === 'manual') return settings;
-    if (limitOf(policy) !== undefined) return settings;
-    return { ...settings, policy: withLimitMax(policy) };
-  }
-
-  /** For a conversation that exists. A stored limit of 400 counts as the default. */
-  #changes(flags: Settings, { settings }: Conversation, stored: Policy): Settings {
-    if (flags.policy !== undefined) return this.#withLimit(flags);
-    const isDefault =
-      limitOf(stored) === DEFAULT_POLICY.limit && limitOf(settings.policy) === undefined;
-    return flags.token_budget !== undefined && isDefault
-      ? { ...flags, policy: withLimitMax(stored) }
-      : flags;
   }
 
   /** Nodes validate the settings of an append before they compare its version. */

@@ -1,6 +1,7 @@
 /** Options of the adapters for one conversation: its context, and whether they read the window. */
 import { createClient, type Client } from '../client/client.ts';
 import type { Context } from '../client/context.ts';
+import { settersIn } from '../client/errors.ts';
 import { ifExists } from './history.ts';
 import type { ContextInfo, Settings } from '../client/types.ts';
 
@@ -68,11 +69,9 @@ export function isWhole(explanation: Awaited<ReturnType<Context['explain']>>): b
   );
 }
 
-function hasDefaults({ token_budget, trigger_ratio, policy }: ContextInfo): boolean {
-  const { limit, target_ratio, pin, ...others }: Readonly<Record<string, unknown>> = {
-    ...policy.config,
-  };
-  if (['max_result_tokens', 'cache', 'recall_tokens'].some((name) => name in others)) return false;
-  const isDefaultPolicy = policy.strategy === 'last_n' && limit === 400 && target_ratio === 0.5;
-  return token_budget === 8000 && trigger_ratio === 0.7 && isDefaultPolicy && pin === true;
+/** Whether no caller, application or model has shaped the window. */
+function hasDefaults(info: ContextInfo): boolean {
+  const { token_budget, limit, policy } = settersIn(info);
+  const isUnset = [token_budget, limit, policy].every((setter) => setter === 'default');
+  return isUnset && info.trigger_ratio === 0.7;
 }

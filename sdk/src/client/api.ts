@@ -56,6 +56,13 @@ export interface components {
             dialect?: "none" | "gemini" | "deepseek" | "kimi" | "gpt-oss" | "qwen" | "mistral" | "gemma" | "llama" | "open" | "strict" | null;
             /** The context is erased this long after its last write; null: never. */
             ttl_seconds?: number | null;
+            /** For a copy of another context: who had set the settings in this body. The default is caller. */
+            set_by?: {
+                token_budget?: "caller" | "app" | "default" | "model";
+                limit?: "caller" | "app" | "default";
+                policy?: "caller" | "app" | "default";
+                ttl_seconds?: "caller" | "app" | "default";
+            };
         };
         Context: {
             id: string;
@@ -69,6 +76,13 @@ export interface components {
             model: string | null;
             metadata: Record<string, unknown>;
             ttl_seconds: number | null;
+            /** Who has set each. What a caller has chosen stays. The others follow the application's entry, or else the default. */
+            set_by: {
+                token_budget: "caller" | "app" | "default" | "model";
+                limit: "caller" | "app" | "default";
+                policy: "caller" | "app" | "default";
+                ttl_seconds: "caller" | "app" | "default";
+            };
             version: number;
             config_revision: number;
             last_seq: number;
@@ -969,7 +983,10 @@ export interface components {
             };
         };
         CutConfig: {
-            /** @default 10000 */
+            /**
+             * Most messages of a window. With last_n, the default budget and no cache, the default is 400.
+             * @default 10000
+             */
             limit?: number;
             /**
              * Share of token_budget that a cut leaves; at most trigger_ratio.

@@ -90,3 +90,9 @@ function parse(text: string): { readonly message: string; readonly [field: strin
 export function endsDraft(error: unknown): boolean {
   return isErased(error) || DRAFT_ENDINGS.some((code) => hasCode(error, code));
 }
+
+/** Who has set a context's settings. Throws if the node is too old to tell. */
+export function settersIn({ set_by }: components['schemas']['Context']): components['schemas']['Context']['set_by'] {
+  if (set_by !== undefined) return set_by;
+  throw new FastpacaError('The node does not tell who has set the settings, so it is older than this client: upgrade the nodes first.', { code: 'invalid_request' });
+}

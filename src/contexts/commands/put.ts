@@ -60,10 +60,10 @@ function settingsFormat(tx: Transaction): number {
   return tx.command.type === 'call_begin' && !tx.has('settingsOfCalls') ? CALL_FORMAT : tx.format;
 }
 
-/** The gateway replaces the default budget, unless somebody has chosen it. */
+/** Without `setBy`, only `givenBudget` can record that somebody has chosen the default budget. */
 function configAfter(config: ContextConfig, settings: Partial<ContextConfig>, format: number): ContextConfig {
   const { tokenBudget } = DEFAULT_CONFIG;
-  const isChosen = hasRule(format, 'chosenDefaultBudget') && settings.tokenBudget === tokenBudget;
+  const isChosen = hasRule(format, 'chosenDefaultBudget') && settings.setBy === undefined && settings.tokenBudget === tokenBudget;
   return { ...withSettings(config, settings), ...(isChosen && { givenBudget: tokenBudget }) };
 }
 

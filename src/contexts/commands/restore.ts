@@ -221,7 +221,8 @@ function finish(tx: Transaction, step: Step, received: Received): Reply {
  * Whether replicas at this command format can decode the settings' ownership. Older replicas refuse
  * the step if they cannot, so newer ones must refuse it too.
  */
-function isKnownIn(format: number, { ownership }: ContextConfig): boolean {
+function isKnownIn(format: number, { ownership, setBy }: ContextConfig): boolean {
+  if (setBy !== undefined) return hasRule(format, 'storedSetters');
   if (ownership === undefined) return true;
   return hasRule(format, predatesRooms(ownership) ? 'ownership' : 'roomOwners');
 }

@@ -25,16 +25,23 @@ const FIELDS = {
 };
 /** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. */
 const OWN_CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
-/** `fit` and `givenBudget`: see model-fit.ts. Without a fit, `givenBudget` tells that somebody has chosen the default budget. */
+/** `fit` and `givenBudget`: see model-fit.ts. Without a fit and without `setBy`, `givenBudget` tells that somebody has chosen the default budget. */
 const FITTED_CONFIG = withOptional(withOptional(OWN_CONFIG, 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
 /** `app`: from FACTS_FORMAT on. */
 const LINKED_CONFIG = withOptional(FITTED_CONFIG, 'app', APP_LINK, 3);
 /** `ownership`: from POSITION_FORMAT on. No `put` names it. */
-export const CONFIG = withOptional(LINKED_CONFIG, 'ownership', OWNERSHIP, 4);
+const OWNED_CONFIG = withOptional(LINKED_CONFIG, 'ownership', OWNERSHIP, 4);
+/** Who has set a setting. Only a caller's choice stays: the others follow the application's entry. `model`: a budget from the model's size. */
+export type Setter = 'default' | 'app' | 'model' | 'caller';
+const SETTER = oneOf<Setter>('default', 'app', 'model', 'caller');
+const SETTERS = record({ tokenBudget: SETTER, limit: SETTER, policy: SETTER, ttlSeconds: SETTER });
+export interface Setters extends ValueOf<typeof SETTERS> {}
+/** `setBy`: from CHOICE_FORMAT on. Read it with `settersOf`. */
+export const CONFIG = withOptional(OWNED_CONFIG, 'setBy', SETTERS, 5);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */
-export const SETTINGS = partial({ ...FIELDS, dialect: STRING, fit: MODEL_FIT, app: APP_LINK });
+export const SETTINGS = partial({ ...FIELDS, dialect: STRING, fit: MODEL_FIT, app: APP_LINK, setBy: SETTERS });
 
 /** The settings after a change. A new budget or model ends the bound that a fit puts on a given budget. */
 export function withSettings(config: ContextConfig, change: Partial<ContextConfig>): ContextConfig {

@@ -1,12 +1,9 @@
-/** The budget, trigger, target and policy of a context that names none. */
-import type { Policy } from './budget.ts';
-import type { ContextConfig } from './context-record.ts';
+/** The settings of a context that names none, and who has set those of a stored context. */
+import { POLICY_LIMIT_MAX, type Policy } from './budget.ts';
+import { NO_BUDGET } from './calls/model-fit.ts';
+import type { ContextConfig, Setter, Setters } from './context-record.ts';
 
-/**
- * From LIFE_FORMAT on, a new context gets POLICY_LIMIT_MAX as its `limit`, so that only its token
- * budget causes cuts. It keeps the 400 only if it has both the default budget and the default
- * strategy (src/ingest/settings.ts).
- */
+/** Its `limit` is that of a plain conversation. See `defaultLimit`. */
 export const DEFAULT_POLICY: Policy = {
   strategy: 'last_n',
   limit: 400,
@@ -27,3 +24,53 @@ export const DEFAULT_CONFIG: ContextConfig = {
   model: '',
   ttlSeconds: 0,
 };
+
+/**
+ * The `limit` that nobody has set. It is so high that only the budget causes cuts, except in a
+ * plain conversation: the clients of 0.5.0 recognise one by its limit.
+ */
+export function defaultLimit({ strategy, savings }: Policy, budgetSetter: Setter): number {
+  const isPlain = budgetSetter === 'default' && strategy === DEFAULT_POLICY.strategy;
+  return isPlain && savings?.cache == null ? DEFAULT_POLICY.limit : POLICY_LIMIT_MAX;
+}
+
+/** Whether it is the default policy of a PUT or of the gateway, apart from its `limit`. */
+function isDefaultPolicy(policy: Policy): boolean {
+  const { strategy, targetRatio, pin, recallTokens, savings } = policy;
+  if (recallTokens !== undefined || savings !== undefined) return false;
+  return strategy === DEFAULT_POLICY.strategy && targetRatio === DEFAULT_POLICY.targetRatio && pin;
+}
+
+/** The part of a context's settings that has setters, or decides them. */
+export type SetSettings = Omit<ContextConfig, 'metadataText' | 'model' | 'dialect' | 'ownership'>;
+
+/** Settings from before CHOICE_FORMAT store no setters. Only for those, the values decide. */
+export function settersOf(config: SetSettings): Setters {
+  if (config.setBy !== undefined) return config.setBy;
+  const { app, ttlSeconds, policy } = config;
+  const tokenBudget = readBudgetSetter(config);
+  const isUsualLimit = [DEFAULT_POLICY.limit, POLICY_LIMIT_MAX].includes(policy.limit);
+  const policySetter = readSetter(isDefaultPolicy(policy) && isUsualLimit, app?.followsPolicy);
+  const isDefaultLimit = [DEFAULT_POLICY.limit, defaultLimit(policy, tokenBudget)].includes(
+    policy.limit,
+  );
+  return {
+    tokenBudget,
+    limit: isDefaultLimit ? 'default' : readSetter(false, app?.followsPolicy),
+    policy: policySetter,
+    ttlSeconds: readSetter(ttlSeconds === 0, app?.followsTtl),
+  };
+}
+
+function readBudgetSetter({ tokenBudget, givenBudget }: SetSettings): Setter {
+  if (givenBudget === NO_BUDGET) return 'model';
+  const isDefault = givenBudget === undefined && tokenBudget === DEFAULT_CONFIG.tokenBudget;
+  return isDefault ? 'default' : 'caller';
+}
+
+/** `follows`: what the link to an application says, if there is one. */
+function readSetter(isDefault: boolean, follows: boolean | undefined): Setter {
+  if (follows === false) return 'caller';
+  if (isDefault) return 'default';
+  return follows === true ? 'app' : 'caller';
+}

@@ -152,6 +152,8 @@ const FIRST_FORMAT = {
    * long for the floor leave that to a refill (commands/edit-messages.ts).
    */
   oneCutPerCommand: CHOICE_FORMAT,
+  /** The settings store who has set them, and no value stands for that (default-settings.ts). */
+  storedSetters: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

@@ -1,15 +1,28 @@
 /** The settings that a call gives its context. */
 import { ApiError } from '../../base/errors.ts';
+import type { JsonObject } from '../../base/json.ts';
+import { defaultsOf, type AppSettings } from '../../config/apps-file.ts';
 import {
   DEFAULT_CONFIG,
   fittedBudget,
   NO_BUDGET,
-  POLICY_LIMIT_MAX,
+  settersOf,
   type ModelFit,
+  type Policy as StoredPolicy,
+  type Setter,
 } from '../../contexts/index.ts';
-import { EVERY_APP, settingsOf, type PutSettings } from '../../ingest/index.ts';
+import {
+  EVERY_APP,
+  hasOutdatedLimit,
+  settersAfter,
+  settingsOf,
+  withChange,
+  withEntry,
+  type EntryUse,
+  type PutSettings,
+} from '../../ingest/index.ts';
 import type { ModelSizes } from '../../models/index.ts';
-import { appNameIn, withAppSettings, type ContextInfo } from '../../service/index.ts';
+import { appNameIn, type ContextInfo } from '../../service/index.ts';
 import { fitOf, hasFit, type FitCause } from './budgets.ts';
 import type { ModelCall, Turn } from '../call.ts';
 
@@ -47,38 +60,125 @@ export async function settingsFor(
   after: FitCause = {},
 ): Promise<CallSettings> {
   if (info !== null) assertSameUpstream(call, info);
-  const name = coveringApp(call, info);
-  const turn = info === null && name === EVERY_APP ? withCommonBudget(call) : call;
-  const fit = await fitOf(turn, info, sizes, after);
-  const own = info === null ? firstSettings(turn, fit) : laterSettings(turn, info, fit);
-  const { apps } = turn;
-  if (apps === undefined || name === undefined) return own;
-  const settings = apps.of(name);
-  const asked = info === null ? turn.settings : askedBy(turn);
-  const put = withAppSettings(own.create ?? own.change, info, { name, settings, asked });
-  const hasNewPolicy = put?.app?.followsPolicy === true && put.policy !== undefined;
-  return {
-    ...own,
-    ...(info === null
-      ? { create: put }
-      : { change: put, revision: put?.app && info.config_revision }),
-    ...(hasNewPolicy && { isTransparent: !settings.policy || isTransparent(settings.policy) }),
+  const fit = await fitOf(call, info, sizes, after);
+  const asked = info === null ? call.settings : askedBy(call);
+  const use = entryUseOf(call, info, asked);
+  const given = givenBudgetOf(call, info, { asked, use });
+  const own = info === null ? firstSettings(call) : laterSettings(call, info, asked);
+  const settings = withPolicyOf(withChange(own, budgetChange(given, info)), info, { asked, use });
+  const budget = fittedBudget(given.tokens, fit);
+  const planned = {
+    model: settings.model ?? info?.model ?? '',
+    budget,
+    isBudgetSet: given.setter === 'caller' || given.setter === 'app',
+    isTransparent: isTransparent(settings.policy ?? info?.settings.policy),
   };
+  // A budget that the entry drops falls back on the fit, also at a write outside the gateway.
+  const needsFit = budget !== given.tokens || given.setter === 'app';
+  if (info === null) {
+    return { ...planned, create: { ...settings, ...(needsFit && { fit }) }, change: null };
+  }
+  return { ...planned, create: null, ...changeOf(settings, info, { fit, needsFit }) };
+}
+
+function changeOf(
+  settings: PutSettings,
+  info: ContextInfo,
+  { fit, needsFit }: { readonly fit: ModelFit; readonly needsFit: boolean },
+): Pick<CallSettings, 'change' | 'revision'> {
+  const hasChanges = Object.keys(settings).length > 0 || hasOutdatedLimit(info.settings);
+  // The fit (the model's size and the derived budget) is computed by the gateway, not chosen by the
+  // caller, so storing it does not need the right `write`.
+  const keepsFit = needsFit || info.model_fit !== undefined;
+  const storesFit = keepsFit && (hasChanges || !hasFit(info, fit));
+  if (!hasChanges && !storesFit) return { change: null };
+  // A setting that a caller has set since the read must stay.
+  const revision = (settings.setBy ?? settings.link) && info.config_revision;
+  return { change: storesFit ? { ...settings, fit } : settings, revision };
 }
 
 /**
- * The name of the entry in the applications file whose settings apply to this call's context. An
- * entry applies at its own URL, or at any URL with `scope: "all"`. Undefined if none applies.
+ * The entry of the context's application. It covers a call at its own URL, or at any URL with
+ * `scope: "all"`. Undefined on a node without the file.
  */
-function coveringApp({ apps, appName }: ModelCall, info: ContextInfo | null): string | undefined {
+function entryUseOf(
+  { apps, appName }: ModelCall,
+  info: ContextInfo | null,
+  { recall_tokens }: Asked,
+): EntryUse | undefined {
+  if (apps === undefined) return undefined;
   const name = (info && appNameIn(info)) ?? appName ?? EVERY_APP;
-  return name === appName || apps?.of(name).scope === 'all' ? name : undefined;
+  const entry = defaultsOf(withRecall(apps.of(name), recall_tokens));
+  return { name, entry, isCovered: name === appName || entry.coversAllUrls, write: 'call' };
 }
 
-function withCommonBudget(call: ModelCall): ModelCall {
-  const budget = call.apps?.of(EVERY_APP).tokenBudget;
-  if (typeof budget !== 'number') return call;
-  return { ...call, settings: { token_budget: budget, ...call.settings } };
+/** The header `Fastpaca-Recall` adds to the entry's policy for one call. */
+function withRecall(settings: AppSettings, recall_tokens: number | undefined): AppSettings {
+  const { policy } = settings;
+  if (recall_tokens === undefined || policy === undefined || policy.strategy === 'manual') {
+    return settings;
+  }
+  return { ...settings, policy: { ...policy, config: { ...policy.config, recall_tokens } } };
+}
+
+interface Sources {
+  readonly asked: Asked;
+  readonly use: EntryUse | undefined;
+}
+
+/** A budget before the model's size bounds it. */
+interface GivenBudget {
+  readonly tokens: number;
+  readonly setter: Setter;
+}
+
+const MODEL_BUDGET: GivenBudget = { tokens: NO_BUDGET, setter: 'model' };
+
+function givenBudgetOf(call: ModelCall, info: ContextInfo | null, sources: Sources): GivenBudget {
+  const { asked, use } = sources;
+  if (asked.token_budget !== undefined) {
+    return { tokens: asked.token_budget, setter: asked.isAppBudget ? 'app' : 'caller' };
+  }
+  const stored = info === null || lacksSize(info) ? MODEL_BUDGET : storedBudgetOf(info);
+  // An imported context has the budget of its model as a number.
+  const kept = stored.setter === 'model' ? MODEL_BUDGET : stored;
+  if (kept.setter === 'caller' || use === undefined) return kept;
+  const tokens = use.entry.tokenBudget;
+  if (tokens === undefined) return kept.setter === 'app' ? MODEL_BUDGET : kept;
+  return use.isCovered && call.cuts !== 'never' ? { tokens, setter: 'app' } : kept;
+}
+
+function storedBudgetOf({ settings }: ContextInfo): GivenBudget {
+  const tokens = settings.givenBudget ?? settings.tokenBudget;
+  return { tokens, setter: settersOf(settings).tokenBudget };
+}
+
+function budgetChange({ tokens, setter }: GivenBudget, info: ContextInfo | null): PutSettings {
+  const stored = info && storedBudgetOf(info);
+  if (stored?.tokens === tokens && stored.setter === setter) return {};
+  return { tokenBudget: tokens, setBy: { tokenBudget: setter } };
+}
+
+/** Adds the entry's settings to those of the call, and the choice of a policy by its headers. */
+function withPolicyOf(
+  own: PutSettings,
+  info: ContextInfo | null,
+  { asked, use }: Sources,
+): PutSettings {
+  const current = info?.settings ?? null;
+  const strategy = use?.isCovered ? use.entry.policy?.strategy : undefined;
+  const addsRecall = (asked.recall_tokens ?? 0) > 0;
+  const isChosen =
+    asked.policy !== undefined || (addsRecall && (strategy ?? 'manual') === 'manual');
+  const choice: PutSettings =
+    isChosen && settersAfter(current, {}).policy !== 'caller'
+      ? { setBy: { policy: 'caller' } }
+      : {};
+  if (use === undefined) return withChange(own, choice);
+  // A header that names the entry's strategy chooses the entry's whole policy.
+  return strategy !== undefined && asked.policy?.strategy === strategy
+    ? withChange(withEntry(own, current, use), choice)
+    : withEntry(withChange(own, choice), current, use);
 }
 
 /**
@@ -106,77 +206,48 @@ function assertSameUpstream({ apps, appName, endpoint }: ModelCall, info: Contex
 function askedBy({ rights, settings, apps, appName }: ModelCall): Asked {
   if (rights.includes('write')) return settings;
   const budget = apps?.of(appName).tokenBudget;
-  return typeof budget === 'number' ? { token_budget: budget } : {};
+  return typeof budget === 'number' ? { token_budget: budget, isAppBudget: true } : {};
 }
 
-function laterSettings(turn: ModelCall, info: ContextInfo, fit: ModelFit): CallSettings {
-  const mayWrite = turn.rights.includes('write');
-  const asked = askedBy(turn);
+function laterSettings(turn: ModelCall, info: ContextInfo, asked: Asked): PutSettings {
   const policy = policyAfter(asked, info);
-  const model = mayWrite ? modelOf(turn) : undefined;
-  const changes = { ...changesOf(info, { ...asked, policy, model }), ...missingOwner(turn, info) };
-  const given = changes.tokenBudget ?? givenBudgetOf(info);
-  const budget = fittedBudget(given, fit);
-  const hasChanges = Object.keys(changes).length > 0;
-  const needsFit = budget !== given || info.model_fit !== undefined;
-  // The fit (the model's size and the derived budget) is computed by the gateway, not chosen by the
-  // caller, so storing it does not need the right `write`.
-  const storesFit = needsFit && (hasChanges || !hasFit(info, fit));
-  const change = storesFit ? { ...changes, fit } : changes;
+  const model = turn.rights.includes('write') ? modelOf(turn) : undefined;
+  const named = {
+    ...(lacksSize(info) && { trigger_ratio: 1 }),
+    ...(model !== undefined && model !== info.model && { model }),
+    ...(policy !== info.policy && { policy }),
+  };
+  const changes = Object.keys(named).length === 0 ? {} : unchosen(named);
+  // The policy is replaced as a whole, so another strategy ends the choice of a limit.
+  const dropsLimit = policy.strategy !== info.policy.strategy;
   return {
-    create: null,
-    change: hasChanges || storesFit ? change : null,
-    model: changes.model ?? info.model ?? '',
-    budget,
-    isBudgetSet:
-      given !== NO_BUDGET && (asked.token_budget !== undefined || !info.hasDefaultBudget),
-    isTransparent: isTransparent(policy),
+    ...changes,
+    ...(policy !== info.policy && { setBy: dropsLimit ? { limit: 'default' } : {} }),
+    ...missingOwner(turn, info),
   };
 }
 
-function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
-  const { settings, owner: metadata } = turn;
-  const { token_budget: given = NO_BUDGET } = settings;
+function firstSettings(turn: Turn): PutSettings {
   const policy = {
-    strategy: settings.policy?.strategy ?? 'last_n',
+    strategy: turn.settings.policy?.strategy ?? 'last_n',
     config: { ...PIN_FIRST, ...recallOf(turn) },
   };
-  const model = modelOf(turn);
-  const budget = fittedBudget(given, fit);
-  const others = settingsOf({ trigger_ratio: 1, model, metadata, policy });
-  return {
-    create: { ...others, tokenBudget: given, ...(budget !== given && { fit }) },
-    change: null,
-    model: model ?? '',
-    budget,
-    isBudgetSet: given !== NO_BUDGET,
-    isTransparent: isTransparent(policy),
-  };
+  return unchosen({ trigger_ratio: 1, model: modelOf(turn), metadata: turn.owner, policy });
+}
+
+/** These fields of a PUT, without setters: the gateway also changes a policy that nobody chose. */
+function unchosen(fields: JsonObject): PutSettings {
+  const { setBy: _setters, ...settings } = settingsOf(fields);
+  return settings;
 }
 
 type Policy = { readonly strategy: string } & Pick<ContextInfo['policy'], 'config'>;
 
 type Asked = Turn['settings'];
 
-function changesOf(
-  info: ContextInfo,
-  asked: Asked & { policy: Policy; model: string | undefined },
-): PutSettings {
-  const { model, policy } = asked;
-  const isUnsized = lacksSize(info);
-  const named = {
-    ...(isUnsized && { trigger_ratio: 1 }),
-    ...(model !== undefined && model !== info.model && { model }),
-    ...(policy !== info.policy && { policy }),
-  };
-  const changes = Object.keys(named).length === 0 ? {} : settingsOf(named);
-  const { token_budget: budget = isUnsized ? NO_BUDGET : givenBudgetOf(info) } = asked;
-  return budget === givenBudgetOf(info) ? changes : { ...changes, tokenBudget: budget };
-}
-
 /**
  * The context's policy after this call. Returns `info.policy` itself if nothing changes, because
- * `changesOf` compares by identity.
+ * `laterSettings` compares by identity.
  */
 function policyAfter(asked: Asked, info: ContextInfo): Policy {
   const policy = strategyAfter(asked, info);
@@ -198,16 +269,7 @@ function strategyAfter(asked: Asked, info: ContextInfo): Policy {
     const pinsFirst = isUnsized || config?.['pin_first_messages'] === true;
     return pinsFirst ? { ...policy, config: PIN_FIRST } : policy;
   }
-  if (!isUnsized) return info.policy;
-  const hasDefaultLimit = config?.['limit'] === DEFAULT_CONFIG.policy.limit;
-  return {
-    strategy,
-    config: { ...config, ...PIN_FIRST, ...(hasDefaultLimit && { limit: POLICY_LIMIT_MAX }) },
-  };
-}
-
-function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {
-  return model_fit?.is_budget_set === false ? NO_BUDGET : token_budget;
+  return isUnsized ? { strategy, config: { ...config, ...PIN_FIRST } } : info.policy;
 }
 
 /**
@@ -215,11 +277,10 @@ function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {
  * model call, for example to give it a title. The first call then replaces those defaults.
  */
 function lacksSize(info: ContextInfo): boolean {
-  // A context with a model and messages keeps its budget, even if that is the default: earlier
-  // releases did not record whether somebody chose it.
-  if (!info.hasDefaultBudget || (info.model && info.last_seq > 0)) return false;
-  const isUnchosen =
-    info.policy.strategy === 'last_n' || info.app?.follows.includes('policy') === true;
+  const setBy = settersOf(info.settings);
+  // A context that is in use with a model of its own keeps its windows.
+  if (setBy.tokenBudget !== 'default' || (info.model && info.last_seq > 0)) return false;
+  const isUnchosen = info.policy.strategy === 'last_n' || setBy.policy !== 'caller';
   return isUnchosen && info.trigger_ratio === DEFAULT_CONFIG.triggerRatio;
 }
 
@@ -242,6 +303,7 @@ function modelOf({ protocol, body }: Turn): string | undefined {
   return MODEL_NAME.test(model) ? model : undefined;
 }
 
-function isTransparent({ strategy, config }: Policy): boolean {
-  return strategy !== 'skip_parts' && !config?.['mask'] && !config?.['max_result_tokens'];
+function isTransparent(policy: StoredPolicy | undefined): boolean {
+  if (policy?.strategy === 'skip_parts') return false;
+  return !policy?.savings?.mask && !policy?.savings?.resultTokensMax;
 }

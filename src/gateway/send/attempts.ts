@@ -232,7 +232,7 @@ export class Attempts {
     if (info === null) return;
     const cause = { wasRefused: true, isOfModel: this.prompt.isTooLong || this.#wasTruncated };
     const fit = (await settingsFor(this.#call, info, upstream.sizes, cause)).change?.fit;
-    if (fit !== undefined) await store.put(this.#turn.conversation.context, { fit });
+    if (fit !== undefined) await store.putPlanned(this.#turn.conversation.context, { fit });
   }
 
   #guarded<T>(work: () => T): T | false {

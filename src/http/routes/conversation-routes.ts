@@ -9,12 +9,12 @@ import { plainId, quotedId, storedId } from '../../contexts/index.ts';
 import { type JsonObject } from '../../base/json.ts';
 import { ID_BYTES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { EVERY_APP, parseFields, parsePut, type MessageName } from '../../ingest/index.ts';
+import { EVERY_APP, parseFields, parsePut, type MessageName, withEntry, type PutSettings } from '../../ingest/index.ts';
 import { asListed, itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
 import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import { RIGHTS } from '../../base/rights.ts';
-import { withAppSettings } from '../../service/index.ts';
+import { defaultsOf, type AppSettings } from '../../config/apps-file.ts';
 import { seqDetails } from '../hooks/audit-details.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import { appInOriginalUrl } from './app-user-and-session.ts';
@@ -87,6 +87,13 @@ function conversationOf(id: string, context: Buffer): Buffer {
   return toJson({ id: plainId(id), object: 'conversation', created_at: Math.floor(Date.parse(createdAt) / 1000), metadata });
 }
 
+/** Of a conversation that is created at an application's URL. Null if the entry gives it none. */
+function settingsOfApp(name: string, settings: AppSettings): PutSettings | null {
+  // The first write names a retention, which is no caller's choice.
+  const change = withEntry({ setBy: { ttlSeconds: 'default' } }, null, { name, entry: defaultsOf(settings), isCovered: true, write: 'call' });
+  return change.link === undefined ? null : change;
+}
+
 function mountConversations(api: Api, deps: ApiRouteDeps): void {
   const { store, sender, config, clientOf } = deps;
 
@@ -104,9 +111,10 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
     request.audited = { to: plainId(id) };
     const name = appInOriginalUrl(request);
-    const ofApp = name === undefined ? null : withAppSettings(null, null, { name, settings: deps.apps.of(name) });
+    const ofApp = name === undefined ? null : settingsOfApp(name, deps.apps.of(name));
+    const common = deps.apps.of(EVERY_APP);
     // An application without a retention must not get that of `*`.
-    const exemption = name !== undefined && deps.apps.defaults?.get(EVERY_APP)?.ttlSeconds ? null : undefined;
+    const exemption = name !== undefined && common.scope === 'all' && common.ttlSeconds ? null : undefined;
     // The retention is in the first write, so that it holds if the second one fails.
     const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds ?? exemption };
     const from = requesterOf(request);
@@ -115,7 +123,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
       const { seqs } = await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request), { from });
       request.audited = { ...request.audited, ...seqDetails(seqs) };
     }
-    if (ofApp !== null) await store.put(id, ofApp);
+    if (ofApp !== null) await store.putPlanned(id, ofApp);
     await store.noteOwnId(id);
     return sender.send(reply, 200, await readConversation(deps, id));
   });

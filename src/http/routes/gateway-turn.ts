@@ -168,6 +168,8 @@ function optionsOf({ headers, params }: FastifyRequest, { kind }: Destination, a
     isAside: task === undefined ? null : task !== '',
     settings: {
       ...(budget !== undefined && { token_budget: Number(budget) }),
+      ...(budget !== undefined &&
+        headers['fastpaca-budget'] === undefined && { isAppBudget: true }),
       ...(recall !== undefined && { recall_tokens: Number(recall) }),
       ...(strategy !== undefined && { policy: { strategy: String(strategy) } }),
     },

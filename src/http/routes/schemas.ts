@@ -3,7 +3,7 @@ import { EXPOSURES } from '../../config/exposure.ts';
 import { CONTENT_MEMBERS } from '../../messages/native-parts.ts';
 import { TOOL_MEMBERS } from '../../messages/native-parts.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../messages/message-limits.ts';
-import { CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import { CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY, SET_BY } from '../../ingest/index.ts';
 import { closed } from '../../base/validation.ts';
 import type { Consistency, Freshness } from '../../queries/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
@@ -246,6 +246,7 @@ export const COMPONENTS: readonly Component[] = [
       model: { type: ['string', 'null'] },
       metadata: anyObject,
       ttl_seconds: { type: ['integer', 'null'] },
+      set_by: { ...closed(SET_BY), description: "Who has set each. What a caller has chosen stays. The others follow the application's entry, or else the default." },
       version: count,
       config_revision: count,
       last_seq: count,

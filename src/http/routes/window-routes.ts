@@ -153,8 +153,8 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/contexts/:id/usage', { schema: reportUsage, ...smallBody(deps) }, async (request, reply) => {
     const { fields, texts } = parseFields(bodyOf(request), report, config.depthMax);
-    const create = createSettings(fields.create, texts.get('create') ?? Buffer.alloc(0), config, store.appDefaults);
-    const { body } = await store.usage(request.params.id, await readReport(fields), create, request.grant.rights, requesterOf(request));
+    const create = createSettings(fields.create, texts.get('create') ?? Buffer.alloc(0), config, { appDefaults: store.appDefaults, rights: request.grant.rights });
+    const { body } = await store.usage(request.params.id, await readReport(fields), create, requesterOf(request));
     return sender.send(reply, 200, body);
   });
 }

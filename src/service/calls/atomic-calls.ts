@@ -14,7 +14,7 @@ import {
 } from '../../contexts/index.ts';
 import {
   assertStorable,
-  mergeSettings,
+  settingsToCreate,
   type CommandRequest,
   type Ingest,
   type MadeCommand,
@@ -106,7 +106,7 @@ export class AtomicCalls {
       ttlSeconds: CALL_TTL_SECONDS,
       metadataText: Buffer.from(JSON.stringify({ request, caller })),
       bytesMax: this.#options.draftBytesMax,
-      create: create && mergeSettings(null, create),
+      create: create && settingsToCreate(create),
       turn: planned && planned.changes,
       ...(hasOwnId && { hasOwnId }),
     };

@@ -4,7 +4,7 @@ import { renameSync, writeFileSync } from 'node:fs';
 import { request as httpRequest } from 'node:http';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { withAppSettings, type ContextInfo } from '../../../src/service/index.ts';
+import type { ContextInfo } from '../../../src/service/index.ts';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
 import { outputOf, run } from '../../cli/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
@@ -91,8 +91,6 @@ test('a conversation follows the file at its next call, unless it has its own va
   assert.deepEqual(await afterCalls(), [900, 'summary', 77, 'manual', null, 'summary']);
   const info = (await operate(`/contexts/${held}`)) as unknown as ContextInfo;
   assert.ok(info.token_budget > 8000, 'its budget follows the model');
-  const settings = { ttlSeconds: 900, policy: SUMMARY, ifStoreFails: 'fail' } as const;
-  assert.equal(withAppSettings(null, info, { name: 'shop', settings }), null, 'nothing to write');
   await save({ shop: { ttl_seconds: 800 } });
   assert.deepEqual(await afterCalls(), [800, 'last_n', 77, 'manual', null, 'last_n']);
   await save({});
@@ -176,10 +174,17 @@ test('an import that ends as soon as it has created a chat has already exempted 
   });
   const env = { FASTPACA_URL: proxy, FASTPACA_API_KEY: OPERATOR };
   await save({ early: { ttl_seconds: 900, policy: SUMMARY }, '*': { ttl_seconds: 900 } });
-  const policy = { strategy: 'last_n' };
+  const policy = { strategy: 'last_n', config: { limit: 400, target_ratio: 0.5, pin: true } };
   for (const [id, metadata] of Object.entries({ early: { app: 'early' }, unlabelled: {} })) {
     hasCreated = false;
-    const chat = { id, metadata, token_budget: 8000, policy, kept_forever: true };
+    const chat = {
+      id,
+      metadata,
+      token_budget: 8000,
+      trigger_ratio: 0.7,
+      policy,
+      kept_forever: true,
+    };
     const line = JSON.stringify({ ...chat, messages: [user('Q')] });
     assert.notEqual((await run(['import', '-'], env, line)).code, 0);
     await ask('early', id);

@@ -1,7 +1,8 @@
 /** The settings that a call gives its context, without a server. The model leaves 4999 tokens for a window. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NO_BUDGET } from '../../../src/contexts/index.ts';
+import { DEFAULT_CONFIG, NO_BUDGET } from '../../../src/contexts/index.ts';
+import * as ingest from '../../../src/ingest/index.ts';
 import type { ModelCall } from '../../../src/gateway/call.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { settingsFor } from '../../../src/gateway/plan/settings.ts';
@@ -41,18 +42,30 @@ function settingsOf(stored: Partial<ContextInfo> | null, { fields, ...more }: Re
     metadata: {},
   };
   const info = stored && { ...plain, policy: { strategy: 'last_n' as const }, ...stored };
-  return settingsFor(turn as unknown as ModelCall, info, SIZES);
+  return settingsFor(turn as unknown as ModelCall, info && withStored(info), SIZES);
+}
+
+/** Adds the stored form of these settings, which has no setters. */
+function withStored(info: Omit<ContextInfo, 'settings'>): ContextInfo {
+  const { policy = DEFAULT_CONFIG.policy } = ingest.settingsOf({ policy: info.policy });
+  const followsModel = info.model_fit?.is_budget_set === false;
+  const budget = {
+    tokenBudget: info.token_budget,
+    ...(followsModel && { givenBudget: NO_BUDGET }),
+  };
+  const limit = info.token_budget === 8000 && policy.strategy === 'last_n' ? 400 : policy.limit;
+  return { ...info, settings: { ...DEFAULT_CONFIG, ...budget, policy: { ...policy, limit } } };
 }
 
 const lastN = (config: Record<string, unknown>) =>
   ({ policy: { strategy: 'last_n', config } }) as const;
 const named = (strategy: string) => ({ settings: { policy: { strategy } } });
-const UNSIZED = { model: null, token_budget: 8000, hasDefaultBudget: true, trigger_ratio: 0.7 };
+const UNSIZED = { model: null, token_budget: 8000, trigger_ratio: 0.7 };
 
 // prettier-ignore
 const CHANGES: [name: string, stored: Partial<ContextInfo>, request: Request, changed: string][] = [
   ['the same model', {}, {}, ''],
-  ['the same budget and policy', {}, { settings: { token_budget: 1000, policy: { strategy: 'last_n' } } }, ''],
+  ['the same budget and policy', lastN({ limit: 50 }), { settings: { token_budget: 1000, policy: { strategy: 'last_n' } } }, ''],
   ['another model', {}, { fields: { model: 'n' } }, 'model'],
   ['a name that no context can have', {}, { fields: { model: 'a b' } }, ''],
   ['another budget', {}, { settings: { token_budget: 2000 } }, 'tokenBudget'],
@@ -143,7 +156,7 @@ test('a request passes as it came only under a policy that shows messages as the
     settingsOf(skipping, { ...named('last_n'), rights: [] }),
     settingsOf({}, named('skip_parts')),
     settingsOf(null, named('skip_parts')),
-    settingsOf(lastN({ mask: { keep: 1 } })),
+    settingsOf({ policy: { strategy: 'skip_parts', config: { mask: true } } }),
     settingsOf(lastN({ max_result_tokens: 100 })),
   ]);
   assert.deepEqual(

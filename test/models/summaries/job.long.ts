@@ -507,8 +507,8 @@ test("the pause of the node's upstream spares that of an application", async (t)
   await fill('paused');
   await until('the failure', () => state().state === 'failing');
   await fill('spared', { count: 1, settings: { model: 'local' } });
-  const link = { name: 'coder', followsTtl: true, followsPolicy: true, hasUpstream: true };
-  await node.store.put('spared', { app: link });
+  const link = { name: 'coder', hasUpstream: true };
+  await node.store.put('spared', { link });
   await tell('spared', 1, 29);
   await summarised('spared');
 });

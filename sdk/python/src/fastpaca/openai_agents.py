@@ -26,11 +26,6 @@ from ._types import Message, NewMessage
 TAIL_MAX = 1000
 LOOK_BACK = 200
 """Items before the window among which calls without a result stay."""
-DEFAULTS = {
-    "token_budget": 8000,
-    "policy": {"strategy": "last_n", "config": {"limit": 400, "target_ratio": 0.5, "pin": True}},
-}
-"""Settings of a context for which nobody chose any."""
 ATTEMPTS = 20
 _compaction_input: ContextVar[tuple[str, list[Message]]] = ContextVar("compaction_input")
 """Session id and messages that the compaction of the current task has read."""
@@ -176,10 +171,16 @@ class FastpacaSession:
     async def _uses_window(self) -> bool:
         if self._history is not None:
             return self._history == "window"
-        if DEFAULTS.keys() & self._context._settings.keys():
+        if {"token_budget", "policy"} & self._context._settings.keys():
             return True
         info = await self._context.info()
-        if any(info.get(name) != value for name, value in DEFAULTS.items()):
+        if "set_by" not in info:
+            raise FastpacaError(
+                "The node does not tell who has set the settings, so it is older than this client: "
+                "upgrade the nodes first.",
+                code="invalid_request",
+            )
+        if any(info["set_by"][name] != "default" for name in ("token_budget", "limit", "policy")):
             return True
         # Only appends so far, so no compaction.
         if info["version"] == info["last_seq"] and "forked_from" not in info:

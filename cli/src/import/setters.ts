@@ -1,0 +1,40 @@
+/** The settings of an imported conversation, and which of them are choices. */
+import type { Settings } from '../../../sdk/src/index.ts';
+import { DEFAULT_CONFIG, settersOf, type Policy } from '../../../src/contexts/index.ts';
+
+/** The options of the command line are choices, whoever had set the file's values. */
+export function withOptions(file: Settings = {}, options: Settings = {}) {
+  const settings = { ...file, ...options };
+  const setBy = file.set_by ?? formerSetters(file);
+  if (setBy === undefined) return settings;
+  settings.set_by = {
+    ...setBy,
+    ...(options.token_budget !== undefined && { token_budget: 'caller' }),
+    ...(options.policy !== undefined && { policy: 'caller', limit: 'caller' }),
+  };
+  return settings;
+}
+
+/**
+ * An export of 0.5.0 or earlier has all settings, and no `set_by`. Their values tell what was
+ * chosen, as they do on a node. In any other file, each setting is a choice.
+ */
+function formerSetters({ token_budget, trigger_ratio, policy }: Settings): Settings['set_by'] {
+  if (token_budget === undefined || trigger_ratio === undefined || !policy?.config)
+    return undefined;
+  const config: Readonly<Record<string, unknown>> = policy.config;
+  const { limit, target_ratio: targetRatio, pin, recall_tokens: recallTokens, cache } = config;
+  const savings = (cache ?? config['max_result_tokens']) === undefined ? undefined : { cache };
+  const stored = { strategy: policy.strategy, limit, targetRatio, pin, recallTokens, savings };
+  const setBy = settersOf({
+    ...DEFAULT_CONFIG,
+    tokenBudget: token_budget,
+    policy: stored as Policy,
+  });
+  const chosen = (setter: string) => (setter === 'caller' ? 'caller' : 'default');
+  return {
+    token_budget: chosen(setBy.tokenBudget),
+    limit: chosen(setBy.limit),
+    policy: chosen(setBy.policy),
+  };
+}
