@@ -72,7 +72,7 @@ export function causeOf(lag: Lag | null | undefined): LagCause | null {
   return lag?.state === 'lagging' ? lag.cause : null;
 }
 
-/** The part of a node's status that comes from this file. Version 0.4.0 sends only `slow`. */
+/** The part of a node's status that comes from this file. A release too old to serve with sends only `slow`. */
 export interface Standing {
   /** Its disk is slow, whether or not those of its peers are faster. */
   readonly slow: boolean;
@@ -193,7 +193,7 @@ export class LagJudge {
    */
   compare(sample: Sample, peers: readonly Standing[]): void {
     if (sample.link === null) return;
-    const delays = delaysOf(peers);
+    const delays = peers.flatMap((peer) => peer.delays ?? []);
     const late = lateCause(sample, delays, LATE_MS_MIN);
     this.#comparisons = [...this.#comparisons, late].slice(-SAMPLES);
     const causes = this.#comparisons.filter((cause) => cause !== null);
@@ -244,20 +244,6 @@ export class LagJudge {
     this.#lag = lag;
     this.#changedAt = this.#options.now();
   }
-}
-
-/**
- * A node of 0.4.0 returns leaders to any node whose disk is not slow. So beside such a node, only a
- * hanging write is late, as it was in that version.
- */
-function delaysOf(peers: readonly Standing[]): Delays[] {
-  const reported = peers.flatMap(({ delays }) => delays ?? []);
-  if (reported.length === peers.length) return reported;
-  return peers.map(({ slow }) => ({
-    disk: slow ? UNKNOWN_MS : HANG_MS / FACTOR,
-    cpu: UNKNOWN_MS,
-    link: UNKNOWN_MS,
-  }));
 }
 
 /** Null if no delay of the sample is above `msMin`, and far above that of most peers. */

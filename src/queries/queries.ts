@@ -34,7 +34,7 @@ export interface WindowSelection extends ProjectionQuery {
   readonly meaning?: TurnMeaning | 'wanted';
 }
 
-/** Asks for values in place of JSON. Nodes of earlier releases ignore it and answer with the whole body. */
+/** Asks for values in place of JSON. */
 interface AsValue {
   readonly asValue?: boolean;
 }

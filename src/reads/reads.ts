@@ -3,7 +3,7 @@
  * long reads on a worker thread. What a read answers is in replica-reads.ts.
  */
 import { ArchivePages, type ArchiveReads } from '../../archiver/index.ts';
-import { isVisible, TURN_FORMAT, type Rows } from '../contexts/index.ts';
+import { isVisible, type Rows } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { Machine, Router } from '../replication/index.ts';
@@ -87,9 +87,7 @@ export class ContextReads {
   async readAfterWrite(id: string, verb: ReadVerb): Promise<WindowAnswer> {
     const { timeoutMs, router } = this.options;
     const group = groupOf(id);
-    // Before this format, a leader may be of the previous release, whose replies name no index.
-    const mayWait = router.hasFormat(TURN_FORMAT) && router.readsHere(group);
-    const isApplied = mayWait && (await this.ownWrites.applied(group, timeoutMs));
+    const isApplied = router.readsHere(group) && (await this.ownWrites.applied(group, timeoutMs));
     // Every context has the version 0, so only a missing one is confirmed by a barrier.
     const answer = isApplied ? await this.readHere({ id, verb, consistency: 'linearizable', afterVersion: 0 }, timeoutMs, NO_CLIENT) : null;
     return answer ?? this.read(id, verb, 'linearizable');

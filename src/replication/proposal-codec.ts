@@ -17,7 +17,7 @@ export interface Proposal {
 }
 
 export type Outcome =
-  /** `index`: a replica that has applied it has the write. A node of the previous release sends none. */
+  /** `index`: a replica that has applied it has the write. Only the answer to another node has it. */
   | { readonly status: 'applied'; readonly reply: unknown; readonly index?: number }
   | { readonly status: 'not_applied'; readonly reason: string; readonly leaderNode: NodeId | null }
   | { readonly status: 'unknown'; readonly reason: string };

@@ -1,6 +1,6 @@
 /**
  * Reads for this node's own use. A replica answers with values; only messages arrive as JSON, which
- * is how they are stored. A node of an earlier release answers with the API's JSON alone.
+ * is how they are stored.
  */
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -64,23 +64,21 @@ export class TypedReads {
 
   async info(id: string, freshness: Freshness): Promise<ContextInfo> {
     const answer = await this.#reads.read(id, { verb: 'get', asValue: true }, freshness);
-    const info: ContextInfo = answer.info ?? JSON.parse(String(answer.body));
+    const info = valueOf(answer.info);
     // A node of 0.5.0 leaves the settings out.
     if (Object.hasOwn(info, 'settings')) return info;
     const stored = await this.#reads.read(id, { verb: 'settings' }, freshness);
     return { ...info, settings: setSettingsOf(decodeSettings(stored.body).config) };
   }
 
-  /** Null from a node of an earlier release. */
-  async changeTimes(id: string, freshness: Freshness): Promise<ChangeTimes | null> {
+  async changeTimes(id: string, freshness: Freshness): Promise<ChangeTimes> {
     const verb = { verb: 'get', asValue: true, withTimes: true } as const;
-    return (await this.#reads.read(id, verb, freshness)).times ?? null;
+    return valueOf((await this.#reads.read(id, verb, freshness)).times);
   }
 
   async openDrafts(id: string, freshness: Freshness): Promise<readonly OpenDraft[]> {
     const verb = { verb: 'drafts', asValue: true } as const;
-    const { drafts, body } = await this.#reads.read(id, verb, freshness);
-    return drafts ?? JSON.parse(String(body)).drafts;
+    return valueOf((await this.#reads.read(id, verb, freshness)).drafts);
   }
 
   /** Messages from `fromSeq` on. `nextSeq` is null after the last. */
@@ -132,4 +130,9 @@ export class TypedReads {
 
 function bytesOf(body: Buffer | Readable): Buffer | Promise<Buffer> {
   return Buffer.isBuffer(body) ? body : buffer(body);
+}
+
+function valueOf<T>(value: T | undefined): T {
+  if (value === undefined) throw new Error('a read of values answered something else');
+  return value;
 }

@@ -15,7 +15,7 @@ const FRAME_BYTES_MAX = 256 * 1024 * 1024;
 /** A client that reads nothing for this long while frames wait is too slow. */
 const PAUSED_MS_MAX = 10_000;
 
-/** Header of the other node's handshake, with the id that precedes the events. Nodes of 0.4.0 send none. */
+/** Header of the other node's handshake, with the id that precedes the events. */
 export const FIRST_ID_HEADER = 'fastpaca-first-id';
 
 /** `ended`: there is nothing to send (server-sent events only). */

@@ -166,16 +166,6 @@ test('a node that some members do not reach lags after two seconds, and is the l
   assert.deepEqual([states()[0], first.fitness], ['recovering link', Fitness.doubtful]);
 });
 
-test('beside a node of 0.4.0, only a hanging write is a lag', () => {
-  const { run, states } = cluster();
-  const peers = [{ slow: false }, { slow: false, delays: FAST }];
-  run(20, [{ disk: 900, link: 900 }], peers);
-  run(1, [{ disk: 1500 }], [{ slow: true }, { slow: true }]);
-  assert.equal(states()[0], null);
-  run(1, [{ disk: 1500 }], peers);
-  assert.equal(states()[0], 'lagging disk');
-});
-
 test('the quiet time grows with each relapse, up to a bound, and shrinks after a long calm', () => {
   const { first, run } = cluster();
   const quietSeconds = (): number => {

@@ -1,9 +1,9 @@
-/** Reads as values, from replicas of this release and from those that only answer with JSON. */
+/** Reads as values, from the replicas of this node, of another node, and of a node of 0.5.0. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { parseDraft, settingsOf } from '../../src/ingest/index.ts';
-import type { ReadVerb } from '../../src/queries/index.ts';
+import type { ContextInfo } from '../../src/queries/index.ts';
 import { TypedReads } from '../../src/service/typed-reads.ts';
 import { Mesh } from '../support/mesh.ts';
 
@@ -12,7 +12,7 @@ const READING = { freshness: 'linearizable', client: () => '' } as const;
 const TRAP = ',"messages":[],"used_tokens":1';
 
 let mesh: Mesh;
-/** Of a node with a replica, of one without, and of one whose peers ignore `asValue`. */
+/** Of a node with a replica, of one without, and of one whose peers are of 0.5.0. */
 let reads: { here: TypedReads; remote: TypedReads; earlier: TypedReads };
 
 before(async () => {
@@ -20,7 +20,7 @@ before(async () => {
   const { store } = await mesh.leader(groupOf(ID));
   const remote = mesh.strangers(groupOf(ID))[0]?.store ?? assert.fail('every node has a replica');
   const earlier = new TypedReads(
-    { read: (id, verb, ...rest) => remote.reads.read(id, withoutAsValue(verb), ...rest) },
+    { read: async (...read) => withoutSettings(await remote.reads.read(...read)) },
     remote.attachments,
   );
   reads = { here: store.typed, remote: remote.typed, earlier };
@@ -38,16 +38,22 @@ before(async () => {
 
 after(() => mesh.close());
 
-function withoutAsValue(verb: ReadVerb): ReadVerb {
-  return JSON.parse(JSON.stringify(verb, (name, value) => (name === 'asValue' ? false : value)));
+function withoutSettings<Answer extends { readonly info?: ContextInfo }>(answer: Answer): Answer {
+  if (answer.info === undefined) return answer;
+  const { settings: _settings, ...info } = answer.info;
+  return { ...answer, info };
 }
 
 test('a context and its drafts have the values of their JSON', async () => {
   const info = await reads.here.info(ID, 'linearizable');
   assert.equal(info.hasDefaultBudget, true);
   assert.deepEqual(await reads.remote.info(ID, 'linearizable'), info);
-  const parsed = await reads.earlier.info(ID, 'linearizable');
-  assert.deepEqual({ ...parsed, ...info }, { ...parsed, hasDefaultBudget: true });
+  assert.deepEqual(await reads.earlier.info(ID, 'linearizable'), info);
+  const { settings: _settings, hasDefaultBudget: _flag, ...shown } = info;
+  const { body } = await (
+    await mesh.leader(groupOf(ID))
+  ).store.reads.read(ID, { verb: 'get' }, 'linearizable');
+  assert.partialDeepStrictEqual(JSON.parse(String(body)), shown);
   for (const each of Object.values(reads)) {
     assert.partialDeepStrictEqual(await each.openDrafts(ID, 'linearizable'), [
       { draft: 'd', metadata: { request: 'r' } },

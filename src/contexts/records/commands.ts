@@ -325,7 +325,7 @@ const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 export const COMMAND_FORMAT = 12;
 export const COMMAND_FORMAT_MIN = 1;
 /** The command format of the previous release, at which a rolling upgrade begins. */
-export const SERVED_FORMAT_MIN = 10;
+export const SERVED_FORMAT_MIN = 11;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;
 const STAMP_AT = 2;

@@ -65,10 +65,7 @@ export class StoredConversation {
     return info;
   }
 
-  /**
-   * The times of the last erasure and the last append. Null if the context is gone, or if the
-   * replica that answers runs the previous release.
-   */
+  /** The times of the last erasure and the last append. Null if the context is gone. */
   changeTimes() {
     return this.#reads
       .changeTimes(this.context, this.#reading.freshness)

@@ -4,7 +4,6 @@ import { after, test, type TestContext } from 'node:test';
 import { groupOf } from '../../../src/base/context-id.ts';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { ApiError } from '../../../src/base/errors.ts';
-import { ROOM_FORMAT } from '../../../src/contexts/index.ts';
 import type { ModelCall } from '../../../src/gateway/call.ts';
 import { Gateway } from '../../../src/gateway/gateway.ts';
 import { Mesh, until } from '../../support/mesh.ts';
@@ -68,12 +67,6 @@ function delayProposal(t: TestContext, meanwhile: () => Promise<unknown>): void 
     await meanwhile();
     return propose(...proposal);
   });
-}
-
-function usePreviousFormat(t: TestContext): void {
-  const { topology } = mesh;
-  t.after(() => (mesh.topology = topology));
-  mesh.topology = { ...topology, formats: { ...topology.formats, command: ROOM_FORMAT } };
 }
 
 /** The texts that the model got last. */
@@ -402,23 +395,4 @@ test("a context that others have joined does not get a caller's user", async (t)
   assert.equal((await change('GET', ''))['shared'], true);
   await ask(lagging, 'Q2', { 'fastpaca-user': 'bob' });
   assert.deepEqual((await change('GET', ''))['metadata'], {});
-});
-
-test('in the format of the previous release, a PUT reads its answer after a barrier', async (t) => {
-  usePreviousFormat(t);
-  const { id, barriers } = await startChat(t, 'contexts');
-  const unappliedWrite = t.mock.method(node.router, 'unappliedWrite', () => null);
-  const { json } = await call(`${lagging}/v1/contexts/${id}`, 'PUT', { token_budget: 7000 });
-  assert.deepEqual([json['token_budget'], unappliedWrite.mock.callCount()], [7000, 0]);
-  assert.ok(barriers() > 0);
-});
-
-test('in the format of the previous release, a call still checks the settings', async (t) => {
-  usePreviousFormat(t);
-  const { send, ask, change, lagAgain } = await startChat(t, 'contexts');
-  await change('PATCH', '/metadata', { metadata: { user_id: 'ada' } });
-  await lagAgain();
-  await change('PATCH', '/metadata', { metadata: { user_id: 'bob' } });
-  assert.equal((await send(lagging, 'Q2', { 'fastpaca-user': 'ada' })).status, 404);
-  await ask(lagging, 'Q2', { 'fastpaca-user': 'bob' });
 });
