@@ -330,12 +330,12 @@ test('--budget lifts the default limit of messages, and keeps one that was chose
   assert.partialDeepStrictEqual(await policyOf('limited'), policy);
 
   for (const [stored, limit] of [
-    [400, 10_000],
-    [50, 50],
+    [undefined, 10_000],
+    [400, 400],
   ] as const) {
-    await client
-      .context('many')
-      .update({ policy: { strategy: 'skip_parts', config: { limit: stored } } });
+    await client.context('many').update({
+      policy: { strategy: 'skip_parts', config: stored === undefined ? {} : { limit: stored } },
+    });
     await output('import', file, '--budget', '200000');
     assert.partialDeepStrictEqual(await policyOf('many'), {
       strategy: 'skip_parts',

@@ -552,5 +552,5 @@ table(
   POST ~-m/summary {} => 200 piece: null
   PUT ~ {policy: {strategy: summary, config: {summary_tokens: 1000}}} => 400 path: policy.config.summary_tokens
   PUT ~ {policy: {strategy: last_n, config: {limit: 400}}} => 200
-  PUT ~ {policy: {strategy: summary, config: {instructions: hi}}} => 200 policy.config.limit: 400, policy.config.instructions: hi
+  PUT ~ {policy: {strategy: summary, config: {instructions: hi}}} => 200 policy.config.limit: 10000, policy.config.instructions: hi
 `);
