@@ -74,6 +74,8 @@ export class History {
   readonly #liking: ReadonlyMap<Type, number>;
   /** How likely a step raises the format. */
   readonly #rise: number;
+  /** Share of the commands that may have an older format than the cluster. */
+  readonly #olderShare: number;
   readonly #earlier: Proposal[] = [];
 
   constructor(seed: number, { name, tally }: { name: string; tally: Tally }) {
@@ -85,6 +87,7 @@ export class History {
     this.#replicas = new Replicas(dice, this.#contexts);
     this.#format = dice.pick([dice.between(1, LAST_FORMAT), dice.between(7, 10), LAST_FORMAT]);
     this.#rise = dice.pick([0, 0.01, 0.03]);
+    this.#olderShare = dice.pick([0, 0.05, 0.05, 0.4]);
     this.#liking = new Map(TYPES.map((type) => [type, dice.pick([0.2, 1, 1, 3])]));
     this.#habits = {
       people: dice.pick([
@@ -163,17 +166,22 @@ export class History {
   /** Makes a command of this type, and sends it now or later. */
   async #run(type: Type, context: string): Promise<void> {
     const dice = this.#dice;
-    const older = dice.between(Math.min(firstFormatOf(type), this.#format), this.#format);
-    const format = dice.chance(0.05) ? older : this.#format;
-    const scene = this.#scene(context, format);
-    const proposal = { command: this.#withRequest(scene, MAKERS[type](scene)), format };
+    const proposal = this.#proposalOf(type, context);
     // A late `purge_done` could end a later purge, whose rows are still there.
     const mayBeLate = proposal.command.type !== 'purge_done';
     if (mayBeLate) this.#earlier.push(proposal);
     if (mayBeLate && dice.chance(0.03)) return;
-    await this.#propose(proposal.command, format);
+    await this.#propose(proposal.command, proposal.format);
     // Its answer was lost.
     if (dice.chance(0.03)) await this.#send(proposal);
+  }
+
+  #proposalOf(type: Type, context: string): Proposal {
+    const dice = this.#dice;
+    const older = dice.between(Math.min(firstFormatOf(type), this.#format), this.#format);
+    const format = dice.chance(this.#olderShare) ? older : this.#format;
+    const scene = this.#scene(context, format);
+    return { command: this.#withRequest(scene, MAKERS[type](scene)), format };
   }
 
   /** Sends a command, and again after fetching what it needs. */
@@ -214,10 +222,7 @@ export class History {
   #probe(scene: Scene, share: number): void {
     const states = statesOf(scene).map(([name]) => name);
     for (const type of this.#knownTypes().filter(() => this.#dice.chance(share))) {
-      const proposal = {
-        command: this.#withRequest(scene, MAKERS[type](scene)),
-        format: this.#format,
-      };
+      const proposal = this.#proposalOf(type, scene.context);
       try {
         this.#replicas.probe(this.#encode(proposal));
       } catch (error) {

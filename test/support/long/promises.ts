@@ -29,6 +29,7 @@ export const PROMISES: Readonly<Record<string, string>> = {
   // docs/upgrade.md
   'the data of all releases keeps working': 'cluster/older-releases',
   'released commands replay by their old rules': 'contexts/released',
+  'replicas of the previous release write the same rows': 'contexts/histories',
   'a released backup can be restored': 'cluster/older-releases',
   'released clients work during an upgrade': 'sdk/cluster/upgrade',
   'the client keeps the names of all releases': 'sdk/released-names',
