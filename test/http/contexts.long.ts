@@ -39,7 +39,7 @@ table(
   ${policy('manual', 'pin: false')} => 200 policy.config.pin: false
   ${policy('last_n', 'cache: gemini')} => 200 policy.config.limit: 10000, policy.config.cache: gemini
   ${policy('skip_parts', 'cache: openai, limit: 7')} => 200 policy.config.limit: 7, trigger_ratio: 0.3
-  ${policy('last_n', 'max_result_tokens: 9')} => 200 policy.config.limit: 10000, policy.config.max_result_tokens: 9
+  ${policy('last_n', 'max_result_tokens: 9')} => 200 policy.config.limit: 400, policy.config.max_result_tokens: 9
   ${policy('skip_parts', 'mask: true, keep_tools: [a]')} => 200 policy.config.keep_tools: [a]
   ${policy('skip_parts', 'keep_tools: [a]')} => 400 path: policy.config.keep_tools
   ${policy('last_n', 'mask: true')} => 400 path: policy.config.mask

@@ -131,6 +131,11 @@ class SessionSettingsTest(unittest.IsolatedAsyncioTestCase):
         self.chat.compact([LATE])
         self.assertEqual(len(await self.session.get_items()), 1)
 
+    async def test_a_chosen_budget_that_equals_the_default_applies(self) -> None:
+        self.chat.update(budget=8000)
+        await self.session.add_items([LATE])
+        self.assertLess(len(await self.session.get_items()), len(TURNS))
+
     async def test_it_returns_the_summary_of_the_policy_summary(self) -> None:
         self.chat.update(budget=4000, policy={"strategy": "summary"})
         self.assertTrue(self.chat.compact_with(lambda _: "They counted."))

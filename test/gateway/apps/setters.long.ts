@@ -188,3 +188,13 @@ test("an import chooses its options and a file's settings, but not the defaults 
     '8000! 10000 last_n null',
   ]);
 });
+
+test('a backup and a restore keep the choices', async () => {
+  const folder = join(newDirectory(), 'backup');
+  const before = await shown('created');
+  await cli(['backup', folder]);
+  await send('DELETE /contexts/created?purge=true');
+  await cli(['restore', folder, '--context', 'created', '--url', node.url]);
+  await append('created');
+  assert.deepEqual([await shown('created'), before], Array(2).fill('8000! 400! last_n! null'));
+});
