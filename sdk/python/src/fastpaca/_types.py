@@ -118,6 +118,9 @@ class ContextInfo(TypedDict):
     model: str | None
     metadata: dict[str, Any]
     ttl_seconds: int | None
+    set_by: dict[str, str]
+    """Who has set ``token_budget``, ``limit``, ``policy`` and ``ttl_seconds``: ``caller``, ``app``, ``model`` or
+    ``default``."""
     version: int
     config_revision: int
     last_seq: int
