@@ -35,6 +35,7 @@
 import { textOf } from '../base/codec.ts';
 import { ExactNumber, parseExact } from '../base/exact-json.ts';
 import { isObject, parseOr, valueEnd } from '../base/json.ts';
+import { DEPTH_MAX } from './content-hashes.ts';
 import type { Speaker } from './roles.ts';
 
 /**
@@ -301,10 +302,8 @@ export function mayShareId(a: string, b: string): boolean {
   return a === '' || b === '' || a === b;
 }
 
-/** Above the highest FASTPACA_MAX_DEPTH. A stack that overflows would differ between replicas. */
-const DEPTH_MAX = 600;
-
-function normalJson(text: string): string {
+/** One spelling for all texts with the same JSON value. */
+export function normalJson(text: string): string {
   const value = valueEnd(text, 0, DEPTH_MAX) < 0 ? undefined : parseOr(text, undefined, parseExact);
   return value === undefined ? text : valueKey(value);
 }

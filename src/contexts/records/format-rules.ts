@@ -154,6 +154,8 @@ const FIRST_FORMAT = {
   oneCutPerCommand: CHOICE_FORMAT,
   /** The settings store who has set them, and no value stands for that (default-settings.ts). */
   storedSetters: CHOICE_FORMAT,
+  /** Messages are compared by their hashes, and never parsed (turns/same-messages.ts). */
+  sameByHash: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

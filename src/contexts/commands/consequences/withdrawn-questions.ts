@@ -15,6 +15,7 @@
  */
 import { equalBytes } from '../../../base/codec.ts';
 import { seqsOf } from '../../../base/seq-ranges.ts';
+import { hashOfJson } from '../../../messages/content-hashes.ts';
 import { contentKey, idKey } from '../../../messages/turns.ts';
 import { draftWrite, listDrafts, readDraft, type Asked } from '../../records/draft-rows.ts';
 import { hasRule } from '../../records/format-rules.ts';
@@ -112,19 +113,23 @@ interface Question {
 function askedAfter(tx: Transaction, stored: Rows, { asked, seqs }: Question): Asked | null {
   const { rows, context, header, format } = tx.target();
   const removals = new Removals(rows, context);
-  const removed: NewMessage[] = [];
+  const removed: number[] = [];
+  let hasId = false;
   for (const seq of seqs) {
     const before = messageIn(stored, context, seq);
     if (removals.versionOf(seq) > 0) {
       if (before === null) return null;
-      removed.push(before);
+      removed.push(seq);
+      hasId ||= before.idText.length > 0;
     } else if (before !== null) {
       const now = messageIn(rows, context, seq);
-      if (now === null || !hasSameContent(before, now, format)) return null;
+      if (now === null || !sameAs(before, format)(now)) return null;
     }
   }
   if (removed.length === 0) return asked;
-  const lastSeq = movedTo(tx, stored, removed);
+  // Without any id, equal text does not prove that it is the same question: "yes" may be said
+  // twice.
+  const lastSeq = hasId ? movedTo(tx, stored, removed) : null;
   return lastSeq === null ? null : { version: header.version, lastSeq };
 }
 
@@ -133,20 +138,23 @@ function askedAfter(tx: Transaction, stored: Rows, { asked, seqs }: Question): A
  * way: they rewind, and append the later messages again with the same ids. Returns the new seq of
  * the question's newest message, or null unless all its messages were appended again.
  */
-function movedTo(tx: Transaction, stored: Rows, newestFirst: readonly NewMessage[]) {
-  // Without any id, equal text does not prove that it is the same question: "yes" may be said
-  // twice.
-  if (newestFirst.every(({ idText }) => idText.length === 0)) return null;
+function movedTo(tx: Transaction, stored: Rows, newestFirst: readonly number[]): number | null {
   const { rows, context, header, format } = tx.target();
   const lastBefore = stored.header(context)?.lastSeq ?? 0;
-  const found: number[] = [];
-  for (let seq = header.lastSeq; seq > lastBefore; seq--) {
-    const sought = newestFirst[found.length];
-    const added = messageIn(rows, context, seq);
-    if (sought === undefined || added === null || !hasSameId(sought, added, format)) continue;
-    if (hasSameContent(sought, added, format)) found.push(seq);
+  let newest: number | null = null;
+  let seq = header.lastSeq + 1;
+  for (const original of newestFirst) {
+    const sought = messageIn(stored, context, original);
+    if (sought === null) return null;
+    const hasSameContent = sameAs(sought, format);
+    const isSought = (added: NewMessage | null): boolean =>
+      added !== null && hasSameId(sought, added, format) && hasSameContent(added);
+    do {
+      if (--seq <= lastBefore) return null;
+    } while (!isSought(messageIn(rows, context, seq)));
+    newest ??= seq;
   }
-  return found.length === newestFirst.length ? Math.max(...found) : null;
+  return newest;
 }
 
 /** Whether two messages have the same client id, or both have none. */
@@ -156,12 +164,20 @@ function hasSameId(a: NewMessage, b: NewMessage, format: number): boolean {
 }
 
 /**
- * Compares JSON values, because a client that sends a message back may serialise it differently.
+ * Returns the test whether a message has the content of `a`. It compares JSON values, because a
+ * client that sends a message back may serialise it differently.
  */
-function hasSameContent(a: NewMessage, b: NewMessage, format: number): boolean {
-  if (!hasRule(format, 'sameAsJson')) return isSameInOrder(a, b);
-  const isSpeltSame = equalBytes(a.roleText, b.roleText) && equalBytes(a.partsText, b.partsText);
-  return isSpeltSame || contentKey(a.roleText, a.partsText) === contentKey(b.roleText, b.partsText);
+function sameAs(a: NewMessage, format: number): (b: NewMessage) => boolean {
+  if (!hasRule(format, 'sameAsJson')) return (b) => isSameInOrder(a, b);
+  const hashOf = ({ roleText, partsText }: NewMessage): string =>
+    `${hashOfJson(roleText)} ${hashOfJson(partsText)}`;
+  let hash: string | undefined;
+  return (b) => {
+    if (equalBytes(a.roleText, b.roleText) && equalBytes(a.partsText, b.partsText)) return true;
+    if ((hash ??= hashOf(a)) !== hashOf(b)) return false;
+    if (hasRule(format, 'sameByHash')) return true;
+    return contentKey(a.roleText, a.partsText) === contentKey(b.roleText, b.partsText);
+  };
 }
 
 function messageIn(rows: Rows, context: string, seq: number): NewMessage | null {

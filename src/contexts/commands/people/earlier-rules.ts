@@ -80,11 +80,6 @@ export function lastAskerOf({ stored, command, header, config }: Change): string
   return '';
 }
 
-/** Before `sameAsJson`, a rewind finds the original of a message by its bytes. */
-export function bytesKey({ roleText, partsText }: NewMessage): string {
-  return textOf(roleText) + textOf(partsText);
-}
-
 /** Before `sameAsJson`, a draft's question is unchanged only if its keys have kept their order. */
 export function isSameInOrder(a: NewMessage, b: NewMessage): boolean {
   if (!equalBytes(a.roleText, b.roleText)) return false;

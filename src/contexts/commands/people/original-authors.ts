@@ -5,16 +5,14 @@
  */
 import { seqsOf } from '../../../base/seq-ranges.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
-import { contentKey, idKey, mayShareId } from '../../../messages/turns.ts';
 import type { CommandOf, TurnChanges } from '../../records/commands.ts';
 import { hasRule } from '../../records/format-rules.ts';
-import { LargeTexts } from '../../records/large-texts.ts';
-import { decodeMessageRow, messageOf, type NewMessage } from '../../records/message.ts';
+import { decodeMessageRow, type NewMessage } from '../../records/message.ts';
 import type { Target } from '../../records/outcome.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
 import { Removals } from '../../records/past-messages.ts';
 import type { Rows } from '../../records/tables.ts';
-import { bytesKey } from './earlier-rules.ts';
+import { findOriginals } from '../../records/turns/same-messages.ts';
 import { Originals } from './moved-answers.ts';
 
 /**
@@ -22,10 +20,6 @@ import { Originals } from './moved-answers.ts';
  * batch size, a few attempts fetch everything that a search for askers can read.
  */
 const RESTORED_AT_ONCE = 1024;
-/**
- * Limit on the bytes of large texts that one command reads. Further texts are compared by digest.
- */
-const LARGE_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Gives the copies in a gateway turn their original authors. `turn.copies` lists the copies. */
 export function withAuthorsOfCopies(target: Target, turn: TurnChanges, hot: Rows): TurnChanges {
@@ -45,13 +39,15 @@ export function withAuthorsOfRewound(
   command: CommandOf<'append'>,
   hot: Rows,
 ): readonly NewMessage[] {
-  const { config, format } = target;
-  const { messages, erase } = command;
+  const { context, header, config, format } = target;
+  const { messages, erase, rewindTo } = command;
   if (!mayChangeAuthors(config.ownership ?? UNOWNED, messages)) return messages;
   const keepsAll = hasRule(format, 'allCopiesKeepAuthors');
   if (erase && !keepsAll) return messages;
   const rows = keepsAll ? hot : target.rows;
-  const seqs = originalsOf({ ...target, rows }, command);
+  const removals = new Removals(rows, context);
+  const taken = removals.firstCurrent(rewindTo + 1, header.lastSeq + 1, MESSAGES_MAX);
+  const seqs = findOriginals({ ...target, rows }, messages, seqsOf(taken));
   return asCopies(target, messages, { hot: rows, originalOf: (i) => seqs[i] });
 }
 
@@ -100,54 +96,7 @@ function withTurnsRestored(rows: Rows, hot: Rows): Pick<Rows, 'get'> {
   };
 }
 
-/**
- * For each message of a rewind, the seq of the same message among those that the rewind takes back.
- * Equal messages are paired by their ids, and else in their order.
- */
-function originalsOf(target: Target, { messages, rewindTo }: CommandOf<'append'>) {
-  const { rows, context, header, format } = target;
-  const isByJson = hasRule(format, 'sameAsJson');
-  const keyOf = isByJson ? jsonKeys(target) : bytesKey;
-  const idOf = ({ idText }: NewMessage): string => (isByJson ? idKey(idText) : '');
-  const removals = new Removals(rows, context);
-  const taken = removals.firstCurrent(rewindTo + 1, header.lastSeq + 1, MESSAGES_MAX);
-  const byKey = new Map<string, { seq: number; id: string }[]>();
-  for (const seq of seqsOf(taken)) {
-    const row = decodeMessageRow(rows.get('message', context, seq));
-    if (row === null) continue;
-    const message = messageOf(row);
-    const key = keyOf(message);
-    if (!byKey.has(key)) byKey.set(key, []);
-    byKey.get(key)?.push({ seq, id: idOf(message) });
-  }
-
-  const sought = messages.map((each) => ({ id: idOf(each), among: byKey.get(keyOf(each)) ?? [] }));
-  const byId = sought.map(({ id, among }) => takeFirst(among, (one) => id !== '' && one.id === id));
-  return sought.map(({ id, among }, index) => {
-    const original = byId[index] ?? takeFirst(among, (one) => mayShareId(one.id, id));
-    return original?.seq;
-  });
-}
-
 function mayChangeAuthors({ owner, hasAuthors }: Ownership, messages: readonly NewMessage[]) {
   if (hasAuthors) return messages.length > 0;
   return owner !== '' && messages.some(({ author = '' }) => author !== owner);
-}
-
-/**
- * Returns the function that computes a message's comparison key. A row refers to a large text by
- * the digest of its bytes, which differs between JSON encodings of the same text. So the text
- * itself is loaded and compared.
- */
-function jsonKeys({ rows, context }: Target): (message: NewMessage) => string {
-  const texts = new LargeTexts(rows, context);
-  return ({ roleText, partsText }) => {
-    const parts = texts.bytesRead < LARGE_BYTES_MAX ? texts.inline(partsText) : partsText;
-    return contentKey(roleText, parts);
-  };
-}
-
-function takeFirst<T>(list: T[], matches: (item: T) => boolean): T | undefined {
-  const index = list.findIndex(matches);
-  return index === -1 ? undefined : list.splice(index, 1)[0];
 }
