@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
+import * as fc from 'fast-check';
+import '../support/seed.ts';
 import { decodeCommand, findReferences, type CommandOf } from '../../src/contexts/index.ts';
 import { linksIn } from '../../src/ingest/attachments.ts';
 import { withLinks } from '../../src/queries/attachment-links.ts';
@@ -73,4 +75,14 @@ describe('files in request bodies', () => {
       assert.deepEqual(findReferences(messages[0]?.partsText ?? assert.fail()).map(({ sha }) => sha), [SHA]);
     }
   });
+});
+
+it('finds the references among any escapes', async () => {
+  const piece = fc.constantFrom('\\', '\\', '\\n', 'u', 'u0001', '\\u0001', '\\u0001', 'a'.repeat(63), 'a'.repeat(64), '0', 'g', 'x'.repeat(70));
+  const property = fc.property(fc.array(piece, { maxLength: 30, size: 'max' }), (pieces) => {
+    const text = pieces.join('');
+    const expected = [...text.matchAll(/\\(?:u0001([0-9a-f]{64})|.)/g)].flatMap(({ index, 1: sha }) => (sha === undefined ? [] : { start: index, end: index + 70, sha }));
+    assert.deepEqual(findReferences(Buffer.from(text)), expected);
+  });
+  await fc.assert(property, { numRuns: 2000 });
 });

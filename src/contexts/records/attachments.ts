@@ -152,7 +152,6 @@ export function withoutErased(value: Uint8Array, isErased: ErasureFilter): Uint8
 export const SHA = /^[0-9a-f]{64}$/;
 const SHA_LENGTH = 64;
 const BACKSLASH = 0x5c;
-const NEAR_BYTES = 16;
 /** The control character as JSON text. Messages hardly ever have it, and a reference needs a SHA-256 of this context behind it. */
 const ESCAPE = [BACKSLASH, 0x75, 0x30, 0x30, 0x30, 0x31];
 
@@ -182,28 +181,24 @@ export function referenceText(sha: string): string {
 /** References in JSON text, in order. */
 export function findReferences(text: Uint8Array): Reference[] {
   const found: Reference[] = [];
-  // The step skips the escaped character, which may be a backslash.
-  for (let at = nextBackslash(text, 0); at >= 0; at = nextBackslash(text, at + 2)) {
-    if (!isReferenceAt(text, at)) continue;
+  for (let at = text.indexOf(BACKSLASH); at >= 0; ) {
     const start = at + ESCAPE.length;
     const end = start + SHA_LENGTH;
-    found.push({ start: at, end, sha: textOf(text.subarray(start, end)) });
+    if (end > text.length) break;
+    // All but the first two bytes of a reference are hex digits. Testing them from the end skips many escapes at once.
+    let last = end - 1;
+    while (last > at + 1 && isHexDigit(text[last] ?? 0)) last--;
+    const isFound = last === at + 1 && ESCAPE.every((byte, i) => text[at + i] === byte) && !isEscaped(text, at);
+    if (isFound) found.push({ start: at, end, sha: textOf(text.subarray(start, end)) });
+    at = text.indexOf(BACKSLASH, Math.max(at + 1, last - 1));
   }
   return found;
 }
 
-/** Tries the next bytes first: a call of `indexOf` costs as much, and some texts are all escapes. */
-function nextBackslash(text: Uint8Array, from: number): number {
-  const near = Math.min(text.length, from + NEAR_BYTES);
-  for (let at = from; at < near; at++) if (text[at] === BACKSLASH) return at;
-  return text.indexOf(BACKSLASH, near);
-}
-
-function isReferenceAt(text: Uint8Array, at: number): boolean {
-  if (at + ESCAPE.length + SHA_LENGTH > text.length) return false;
-  for (let i = 1; i < ESCAPE.length; i++) if (text[at + i] !== ESCAPE[i]) return false;
-  for (let i = 0; i < SHA_LENGTH; i++) if (!isHexDigit(text[at + ESCAPE.length + i] ?? 0)) return false;
-  return true;
+function isEscaped(text: Uint8Array, at: number): boolean {
+  let first = at;
+  while (first > 0 && text[first - 1] === BACKSLASH) first--;
+  return (at - first) % 2 === 1;
 }
 
 function isHexDigit(byte: number): boolean {
