@@ -14,24 +14,19 @@
  * else. Erasing that bystander does stop the answer (people/unfinished-answers.ts).
  */
 import { equalBytes } from '../../../base/codec.ts';
-import { seqsOf } from '../../../base/seq-ranges.ts';
+import { addRange, holds, seqsOf, within, type SeqRanges } from '../../../base/seq-ranges.ts';
 import { hashOfJson } from '../../../messages/content-hashes.ts';
-import { contentKey, idKey } from '../../../messages/turns.ts';
+import { contentKey, idKey, type Kind } from '../../../messages/turns.ts';
 import { draftWrite, listDrafts, readDraft, type Asked } from '../../records/draft-rows.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { kindOfRow } from '../../records/turns/message-kinds.ts';
-import {
-  decodeMessageRow,
-  messageOf,
-  type MessageRow,
-  type NewMessage,
-} from '../../records/message.ts';
+import { decodeMessageRow, messageOf, type NewMessage } from '../../records/message.ts';
 import { Removals } from '../../records/past-messages.ts';
 import { readAuthor } from '../../records/people/authors.ts';
 import type { Rows } from '../../records/tables.ts';
 import { isOfModel } from '../../window/floor.ts';
 import { isSameInOrder } from '../people/earlier-rules.ts';
-import type { Applied, Transaction } from '../transaction.ts';
+import type { Applied, Event, Transaction } from '../transaction.ts';
 
 /**
  * How many of the newest messages are searched for the question. Changes to older messages stop no
@@ -40,9 +35,10 @@ import type { Applied, Transaction } from '../transaction.ts';
 const SEARCHED_MAX = 4096;
 
 export function stopWithdrawnDrafts(tx: Transaction, { before }: Applied): void {
-  const isChanged = tx.hasEvent(before, 'message_replaced', 'message_removed', 'rewound');
-  if (!isChanged || !tx.has('withdrawnQuestions')) return;
+  const changed = changedSeqs(tx.eventsSince(before));
+  if (changed.length === 0 || !tx.has('withdrawnQuestions')) return;
   const { context } = tx;
+  const search = new QuestionSearch(before, context, changed);
   // A person's erasure must not stop other people's drafts, and ends that person's own drafts
   // separately (people/erase-person.ts).
   const sparesNamed = tx.command.type === 'erase_author' && tx.has('draftsOfAllAskers');
@@ -51,7 +47,7 @@ export function stopWithdrawnDrafts(tx: Transaction, { before }: Applied): void 
     if (draft?.asked === undefined) continue;
     if (sparesNamed && draft.hasAuthor === true) continue;
     const answering = { id, asked: draft.asked, isCall: draft.call !== undefined };
-    const seqs = questionOf(before, context, answering);
+    const seqs = search.changedQuestionOf(answering);
     const asked = askedAfter(tx, before, { asked: draft.asked, seqs });
     if (asked === null) {
       tx.run({ type: 'draft_stop', context, draft: id });
@@ -68,41 +64,78 @@ interface Answering {
   readonly isCall: boolean;
 }
 
-/** The seqs of the question, newest first. */
-function questionOf(stored: Rows, context: string, { id, asked, isCall }: Answering): number[] {
-  const removals = new Removals(stored, context);
-  const log = seqsOf(removals.lastCurrent(asked.lastSeq + 1, SEARCHED_MAX, asked.version));
-  const question: number[] = [];
-  /** The author of the newest user message, once it is found. */
-  let asker: string | null = null;
-  let isAnswered = false;
-  const isOfBystander = ({ author }: MessageRow): boolean => {
-    if (!asker || author === '' || author === asker) return false;
-    return readAuthor(stored, context, author)?.drafts.includes(id) !== true;
-  };
-  for (const seq of log.toReversed()) {
-    const row = decodeMessageRow(stored.get('message', context, seq));
-    if (row === null || isOfModel(row)) {
-      if (asker !== null) break;
-      isAnswered = true;
-      // The last message counts as part of the question in two cases: it is a prefill (the start of
-      // an answer) that a model call continues, or it is only in the archive and so may be a user
-      // message.
-      if (seq === log.at(-1) && (isCall || row === null)) question.push(seq);
-      continue;
-    }
-    const kind = kindOfRow(row);
-    const isWaiting =
-      kind === 'question' || kind === 'remark' || (kind !== 'prompt' && !isAnswered);
-    if (isWaiting && !isOfBystander(row)) question.push(seq);
-    if (kind === 'question') asker ??= row.author;
+/** The messages that the events have replaced or removed. */
+function changedSeqs(events: readonly Event[]): SeqRanges {
+  const seqs: number[] = [];
+  for (const event of events) {
+    if (event.type === 'rewound') addRange(seqs, event.toSeq + 1, Number.MAX_SAFE_INTEGER);
+    if (event.type === 'message_replaced' || event.type === 'message_removed')
+      addRange(seqs, event.seq, event.seq + 1);
   }
-  return question.filter((seq) => removals.versionOf(seq) === 0);
+  return seqs;
+}
+
+/** Finds the questions of all open drafts, and reads each message only once for them. */
+class QuestionSearch {
+  readonly #rows: Rows;
+  readonly #context: string;
+  readonly #changed: SeqRanges;
+  readonly #removals: Removals;
+  /** 'absent': only the archive has it. */
+  readonly #messages = new Map<number, { kind: Kind; author: string } | 'model' | 'absent'>();
+
+  /** `rows`: before the command. */
+  constructor(rows: Rows, context: string, changed: SeqRanges) {
+    this.#rows = rows;
+    this.#context = context;
+    this.#changed = changed;
+    this.#removals = new Removals(rows, context);
+  }
+
+  /** The seqs of the question that the command has changed, newest first. */
+  changedQuestionOf({ id, asked, isCall }: Answering): number[] {
+    const searched = this.#removals.lastCurrent(asked.lastSeq + 1, SEARCHED_MAX, asked.version);
+    const log = seqsOf(within(searched, this.#changed[0] ?? 0, asked.lastSeq + 1));
+    const question: number[] = [];
+    /** The author of the newest user message, once it is found. */
+    let asker: string | null = null;
+    let isAnswered = false;
+    const isBystander = (author: string): boolean => {
+      if (!asker || author === '' || author === asker) return false;
+      return readAuthor(this.#rows, this.#context, author)?.drafts.includes(id) !== true;
+    };
+    for (const seq of log.toReversed()) {
+      const message = this.#messageAt(seq);
+      if (typeof message === 'string') {
+        if (asker !== null) break;
+        isAnswered = true;
+        // The last message counts as part of the question in two cases: it is a prefill (the start
+        // of an answer) that a model call continues, or it is only in the archive and so may be a
+        // user message.
+        if (seq === log.at(-1) && (isCall || message === 'absent')) question.push(seq);
+        continue;
+      }
+      const { kind, author } = message;
+      const isWaiting =
+        kind === 'question' || kind === 'remark' || (kind !== 'prompt' && !isAnswered);
+      if (isWaiting && holds(this.#changed, seq) && !isBystander(author)) question.push(seq);
+      if (kind === 'question') asker ??= author;
+    }
+    return question.filter((seq) => this.#removals.versionOf(seq) === 0);
+  }
+
+  #messageAt(seq: number) {
+    return this.#messages.getOrInsertComputed(seq, () => {
+      const row = decodeMessageRow(this.#rows.get('message', this.#context, seq));
+      if (row === null) return 'absent';
+      return isOfModel(row) ? 'model' : { kind: kindOfRow(row), author: row.author };
+    });
+  }
 }
 
 interface Question {
   readonly asked: Asked;
-  /** Newest first. */
+  /** Those of its messages that may have changed, newest first. */
   readonly seqs: readonly number[];
 }
 
