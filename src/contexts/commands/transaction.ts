@@ -5,7 +5,7 @@
  * `rows` is a snapshot: it keeps showing the state at the moment it was taken. So a handler compares
  * the rows before and after a write, and a refused step is rolled back to the snapshot before it.
  */
-import type { MessageHeads } from '../records/apply-caches.ts';
+import { MessageHeads } from '../records/apply-caches.ts';
 import type { ModelCall } from '../records/calls/model-calls.ts';
 import type { Command } from '../records/commands.ts';
 import { isVisible, writtenAt } from '../records/context-record.ts';
@@ -100,13 +100,14 @@ export class Snapshot implements Rows {
 
   /**
    * The cache of heads follows the stored messages, so it is outdated once a step has raised the
-   * version. It is also withheld from a step that may run twice (skip-versions.ts).
+   * version. It is also withheld from a step that may run twice (skip-versions.ts). Such a step
+   * gets an empty one, so that it too keeps no texts in memory.
    */
-  heads(id: string): MessageHeads | undefined {
+  heads(id: string): MessageHeads {
     const { stored } = this.#tx;
     const { version, skipTo = 0 } = this.header(id) ?? { version: -1 };
     const isCurrent = version === stored.header(id)?.version && skipTo <= version;
-    return isCurrent ? stored.heads?.(id) : undefined;
+    return (isCurrent ? stored.heads?.(id) : undefined) ?? new MessageHeads();
   }
 
   ids(): IdIndex | undefined {

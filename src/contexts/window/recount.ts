@@ -10,7 +10,7 @@
  * Recount serves all edits of a command, and remembers the heads that it has read. `MessageHeads`
  * cannot serve: it has only stored rows, and no index of results.
  */
-import { decodeMessageHead, messageOf } from '../records/message.ts';
+import { messageOf } from '../records/message.ts';
 import type { MessageRow, NewMessage, Place } from '../records/message.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { callsIn, DISTANT_MAX, isDistant, isOrphan, NEAR_MESSAGES } from '../records/tool-calls.ts';
@@ -18,10 +18,7 @@ import { inWindow, type WindowState } from '../records/window-state.ts';
 import { Pairs } from './pairs.ts';
 import { LOOK_BACK_MAX } from './partial-window.ts';
 import { sumsOf } from './skip-parts.ts';
-import { WindowItem, type RowSource } from './window-items.ts';
-
-/** Shorter texts stay in memory with their heads: copying the head would cost more. */
-const TEXT_BYTES_KEPT = 512;
+import { WindowItem, withoutLongTexts, type RowSource } from './window-items.ts';
 
 type Before = Pick<ContextHeader, 'window' | 'lastSeq' | 'leadingSeq'>;
 
@@ -104,7 +101,7 @@ class ReadMessages {
     const orphans = this.#orphansOf(edit);
     const next = edit.select(orphans);
     const leaving = this.#headsAt([seq, ...orphans]);
-    const coming = row === null ? [] : [headOf(seq, row)];
+    const coming = row === null ? [] : [new WindowItem(seq, withoutLongTexts(row), 0)];
     const changed = [...leaving, ...coming, ...this.#headsAt(leftPrompt(edit))];
     const places = new Set(changed.map(({ place }) => place));
     const callers = resultsFollowCalls(next) ? changed.filter((item) => item.row.calls) : [];
@@ -181,7 +178,7 @@ class ReadMessages {
     if (known !== undefined) return known ?? undefined;
     const { window, lastSeq } = this.#at;
     const row = place <= lastSeq && inWindow(window, place) ? this.source.message(place) : null;
-    const item = row && headOf(place, row);
+    const item = row && new WindowItem(place, withoutLongTexts(row), 0);
     this.#heads.set(place, item);
     if (item !== null) this.#pairs.add(item);
     return item ?? undefined;
@@ -204,7 +201,10 @@ class ReadMessages {
   hasBoundedUnit(edit: WindowEdit): boolean {
     const walk = this.#walk;
     const { seq, row, before, sourceAfter } = edit;
-    const targets = row === null ? [] : headOf(seq, row).links.map(({ target }) => target);
+    const targets =
+      row === null
+        ? []
+        : new WindowItem(seq, withoutLongTexts(row), 0).links.map(({ target }) => target);
     walk.joins += targets.length;
     for (const target of new Set(targets))
       walk.hasUnlisted ||= sourceAfter.distantResults(target).length >= DISTANT_MAX;
@@ -243,11 +243,4 @@ function resultsFollowCalls({ stripped, shrink }: WindowState): boolean {
 /** The messages that no longer belong to the system prompt, which skip_parts spares. */
 export function leftPrompt({ before, leadingSeq }: WindowEdit): number[] {
   return Array.from({ length: before.leadingSeq - leadingSeq }, (_, i) => leadingSeq + 1 + i);
-}
-
-/** A large row is copied without its texts, so that they need not stay in memory. */
-function headOf(place: Place, row: MessageRow): WindowItem {
-  const isLarge = row.bytes.length - row.roleStart > TEXT_BYTES_KEPT;
-  const head = isLarge && decodeMessageHead(new Uint8Array(row.bytes.subarray(0, row.roleStart)));
-  return new WindowItem(place, head || row, 0);
 }

@@ -27,6 +27,9 @@ export interface ShrunkResult {
 
 export const NONE_SHRUNK: readonly ShrunkResult[] = [];
 
+/** Shorter texts stay in memory with their heads: copying the head would cost more. */
+const TEXT_BYTES_KEPT = 512;
+
 /** One message of the window. */
 export class WindowItem {
   readonly place: Place;
@@ -111,7 +114,8 @@ export class RowSource {
     }
     if (place > 0) this.#heads?.add(place, row.bytes);
     this.#bytes += row.bytes.length;
-    return row;
+    // A window of large messages would otherwise be in memory whole.
+    return this.#heads === undefined ? row : withoutLongTexts(row);
   }
 
   /** As `message`, for one that may not be shown: it does not count towards bytesMax. An erased one is missing, since its role is unknown. */
@@ -136,6 +140,12 @@ export class RowSource {
   distantResults(place: Place): readonly number[] {
     return decodeAnswers(this.#rows.get('answers', this.#context, answersKey(place))) ?? [];
   }
+}
+
+/** A large row is copied without its texts, so that they need not stay in memory. */
+export function withoutLongTexts(row: MessageRow): MessageRow {
+  if (row.bytes.length - row.roleStart <= TEXT_BYTES_KEPT) return row;
+  return decodeMessageHead(new Uint8Array(row.bytes.subarray(0, row.roleStart))) ?? row;
 }
 
 /** Reads the whole window: the replacement, then the log's messages. Messages that storage no longer has are left out. */
