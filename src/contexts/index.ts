@@ -18,6 +18,7 @@ export { explain } from './window/explain-window.ts';
 export type { ExplainedMessage, ExplainQuery, Explanation, LeftOut } from './window/explain-window.ts';
 export { ANSWER_BYTES_MAX, isWholeWindow, projectView, summarySegment, wholeElement } from './window/fit-window.ts';
 export type { Projection, ProjectionElement, ProjectionQuery, Segment, WindowRead } from './window/fit-window.ts';
+export { needsTexts } from './window/cut-window.ts';
 export { withoutGuessedOutputs } from './window/guessed-outputs.ts';
 export { tokensOf } from './window/shrink-results.ts';
 export { loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';

@@ -6,6 +6,7 @@
  * context was written are dropped.
  */
 import { groupOf } from '../base/context-id.ts';
+import { countOf, lastOf, within, type SeqRanges } from '../base/seq-ranges.ts';
 import {
   compactionDue,
   decodeConfig,
@@ -13,6 +14,10 @@ import {
   isCold,
   isVisible,
   keyOfRingRow,
+  liveRanges,
+  MessageHeads,
+  needsTexts,
+  SPAN_MAX,
   type Command,
   type CommandOf,
   type ContextHeader,
@@ -37,6 +42,8 @@ export interface Needs {
   readonly keys?: boolean;
   readonly toolCalls?: boolean;
   readonly messages?: (header: ContextHeader, entry: CachedContext) => SeqRange | null;
+  /** Messages whose texts are not needed. They may be any number, of any size. */
+  readonly heads?: (header: ContextHeader, entry: CachedContext) => SeqRanges;
 }
 
 /** Reads rows, and returns the function that puts them into the cache. */
@@ -97,6 +104,8 @@ export class ContextLoader {
     const [from = 0, to = 0] = needs.messages?.(header, entry) ?? [];
     const count = Math.min(to, header.lastSeq) - from + 1;
     if (count >= MESSAGES_MIN) steps.push(() => this.#readMessages(context, from, count));
+    const heads = needs.heads?.(header, entry) ?? [];
+    if (countOf(heads) >= MESSAGES_MIN) steps.push(() => this.#readHeads(context, heads));
     return steps.length === 0 ? null : this.#run(context, steps);
   }
 
@@ -156,6 +165,21 @@ export class ContextLoader {
     return (entry) => entry.keepMessages(rows);
   }
 
+  /** Reads page by page, so that the event loop goes on, and only one page is in memory. */
+  async #readHeads(context: string, seqs: SeqRanges): ReturnType<Step> {
+    const heads = new MessageHeads();
+    const end = seqs.at(-1) ?? 0;
+    let from: number | undefined = seqs[0];
+    while (from !== undefined) {
+      const rows = await this.#read('message', context, Math.min(end - from, MESSAGES_MAX), from);
+      let next: number = from;
+      // A page that ends early may skip to rows that are not written yet.
+      for (const { key, value } of rows) if (key === next) heads.add(next++, value);
+      from = next === from ? undefined : within(seqs, next, end)[0];
+    }
+    return (entry) => void (entry.heads = heads);
+  }
+
   async #read(
     table: Table,
     context: string,
@@ -188,13 +212,26 @@ function needsOfAppend(append: Append | null | undefined, hasKey: boolean): Need
   return {
     keys: hasKey || append?.idempotency != null,
     toolCalls: added.some(({ parts }) => parts.some(({ callId }) => callId !== '')),
-    // A cut looks at every message of the window.
-    messages(header, { config, heads }) {
-      const { window } = header;
-      if (config === undefined || heads?.get(window.firstSeq) !== undefined) return null;
-      const tokens = added.reduce((sum, message) => sum + message.tokens, window.tokens);
-      const isDue = compactionDue(config, { tokens, count: window.count + added.length }, header);
-      return isDue ? [window.firstSeq, header.lastSeq] : null;
+    messages(header, entry) {
+      const seqs = readByCut(header, entry, { added, withTexts: true });
+      return seqs[0] === undefined ? null : [seqs[0], header.lastSeq];
     },
+    heads: (header, entry) => readByCut(header, entry, { added, withTexts: false }),
   };
+}
+
+/** The uncached messages that a cut after these new ones reads, if it is due and of this kind. */
+function readByCut(
+  header: ContextHeader,
+  { config, heads }: CachedContext,
+  { added, withTexts }: { added: Append['messages']; withTexts: boolean },
+): SeqRanges {
+  const { window, lastSeq } = header;
+  if (config === undefined || config.policy.strategy === 'manual') return [];
+  if (needsTexts(config, window) !== withTexts) return [];
+  const tokens = added.reduce((sum, message) => sum + message.tokens, window.tokens);
+  if (!compactionDue(config, { tokens, count: window.count + added.length }, header)) return [];
+  const live = liveRanges(window, lastSeq);
+  const seqs = within(live, lastOf(live, 2 * SPAN_MAX), lastSeq + 1);
+  return heads?.get(seqs[0] ?? 0) === undefined ? seqs : [];
 }

@@ -69,6 +69,17 @@ for (const [when, pauseMs] of Object.entries({
   });
 }
 
+test('a cut of an uncached window reads no row by key, however many pages it has', async () => {
+  const replica = new Replica();
+  await replica.run(put({ tokenBudget: 1e6, policy: policy({ limit: 3000 }) }));
+  for (let n = 0; n < 3; n++) await replica.run(append(Array.from({ length: 1000 }, () => user())));
+  replica.machine.forget(GROUP);
+  replica.storage.reads = 0;
+  await replica.run(append([user()]));
+  assert.equal(replica.machine.rows(GROUP).header('c')?.cutCount, 1);
+  assert.equal(replica.storage.reads, 0);
+});
+
 test('an uncached conversation replays a key and finds an open call', async () => {
   const replica = await uncached();
   const command = append([message('assistant', [call('open')])], { key: 'k' });
