@@ -1,5 +1,6 @@
 /** A node's state machine over real storage, which measures the event loop's work for a command. */
 import assert from 'node:assert/strict';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { EntryType, type Entry } from '../../raft/types.ts';
@@ -123,7 +124,8 @@ export class MeasuredMachine implements Store {
 
   /**
    * A node makes the command in one turn of its event loop, and its leader may try it in another.
-   * Decoding, applying and writing may share a third, so they count together.
+   * Further turns decode it and load its rows. Applying and writing may share one, so they count
+   * together.
    */
   async measure(encode: () => Uint8Array): Promise<Reply> {
     await this.#flush();
@@ -136,15 +138,15 @@ export class MeasuredMachine implements Store {
     this.#machine.restored(GROUP);
     const tryingMs = await meter.time(() => this.#machine.screen(GROUP, data));
     this.#machine.restored(GROUP);
+    const entry = this.#entryOf(data);
+    const loadingMs = await this.#prepare(entry, meter);
     const applyingMs = await meter.time(async () => {
-      const entry = this.#entryOf(data);
-      await new Promise<void>((ready) => this.#machine.prepare(GROUP, entry, ready) && ready());
       reply = this.#apply(entry);
       await this.#flush();
     });
     this.#meter = null;
     this.#machine.restored(GROUP);
-    const longestMs = Math.max(makingMs, tryingMs, applyingMs);
+    const longestMs = Math.max(makingMs, tryingMs, loadingMs, applyingMs);
     this.stall = { cpuMs: longestMs, commandBytes: data.length, heldBytes: meter.heldBytes() };
     return reply ?? assert.fail();
   }
@@ -159,6 +161,15 @@ export class MeasuredMachine implements Store {
     this.#originals = null;
     this.#machine.restored(GROUP);
     await this.#flush();
+  }
+
+  /** Returns the longest turn of the event loop until the entry can be applied. */
+  async #prepare(entry: Entry, meter: Meter): Promise<number> {
+    const state = { isReady: false };
+    const ready = (): void => void (state.isReady = true);
+    let longestMs = await meter.time(() => this.#machine.prepare(GROUP, entry, ready) && ready());
+    while (!state.isReady) longestMs = Math.max(longestMs, await meter.time(nextTurn));
+    return longestMs;
   }
 
   #keepOriginal({ table, context, key }: Write): void {

@@ -4,6 +4,7 @@
  */
 import { heldByOther, isLost, newClaim } from '../records/claims.ts';
 import type { CommandOf } from '../records/commands.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { cutWindow, needsTexts } from '../window/cut-window.ts';
 import type { CutWindow } from '../window/cut-window.ts';
 import { encodeMessageRow, replacementKey, rowLinks, validMessages } from '../records/message.ts';
@@ -16,7 +17,7 @@ import { nextWrite, withoutNext } from './summarise.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
 import { RowSource } from '../window/window-items.ts';
-import { inWindow, liveRanges, withSummary } from '../records/window-state.ts';
+import { inWindow, liveRanges, SPAN_MAX, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import type { Transaction } from './transaction.ts';
@@ -106,10 +107,12 @@ function replacementWrites({ rows, context, header, stampMs, format }: Target, r
 }
 
 /** The replacement, then what stays of the live messages; sums are computed from the rows. */
-function replacedWindow({ header, config }: Target, source: RowSource, keepFrom: number, replacementCount: number): CutWindow {
+function replacedWindow({ header, config, format }: Target, source: RowSource, keepFrom: number, replacementCount: number): CutWindow {
   const { window: old, lastSeq, leadingSeq } = header;
   const version = header.version + 1;
-  const { from, torn } = wholeUnitsFrom(source, old, lastSeq, keepFrom);
+  // The cut keeps at most two spans of a manual window.
+  const firstChecked = hasRule(format, 'boundedWithdrawals') ? lastOf(liveRanges(old, lastSeq), 2 * SPAN_MAX) : 0;
+  const { from, torn } = wholeUnitsFrom(source, old, { lastSeq, keepFrom, firstChecked });
   const window: WindowState = {
     ...withSummary(old, undefined),
     replacementVersion: replacementCount === 0 ? 0 : version,
@@ -133,7 +136,7 @@ function replacedWindow({ header, config }: Target, source: RowSource, keepFrom:
  * The greatest seq, at most keepFrom, that splits no unit, and at least keepFrom - KEPT_MAX. `torn`: kept results whose calls
  * leave, with the old replacement or because they lie too far back.
  */
-function wholeUnitsFrom(source: RowSource, window: WindowState, lastSeq: number, keepFrom: number): { from: number; torn: readonly number[] } {
+function wholeUnitsFrom(source: RowSource, window: WindowState, { lastSeq, keepFrom, firstChecked }: Record<'lastSeq' | 'keepFrom' | 'firstChecked', number>): { from: number; torn: readonly number[] } {
   let from = keepFrom;
   const torn: number[] = [];
   const check = (seq: number): void => {
@@ -146,8 +149,8 @@ function wholeUnitsFrom(source: RowSource, window: WindowState, lastSeq: number,
   };
   // Upwards, since MessageHeads caches in that order.
   let end = lastSeq + 1;
-  while (Math.max(from, window.firstSeq) < end) {
-    const start = Math.max(from, window.firstSeq);
+  while (Math.max(from, window.firstSeq, firstChecked) < end) {
+    const start = Math.max(from, window.firstSeq, firstChecked);
     forEachSeq(gaps(window.excluded, start, end), check);
     end = start;
   }

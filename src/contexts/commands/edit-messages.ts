@@ -3,12 +3,14 @@
  * (past-messages.ts), and a cut of the window's history records each change.
  */
 import { equalBytes } from '../../base/codec.ts';
+import { CALLS_MAX } from '../../messages/message-limits.ts';
 import { withoutBranches } from '../records/branches.ts';
 import { erasuresOf } from '../records/erasures.ts';
 import { personOf, UNOWNED } from '../records/people/ownership.ts';
 import { REFILL_DUE, withRules } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import type { ContextHeader } from '../records/context-record.ts';
+import { FOLLOWED_CUTS_MAX, windowFromRows } from '../window/far-rewind.ts';
 import { isOfModel, stepStarts } from '../window/floor.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind, rowLinks } from '../records/message.ts';
@@ -17,7 +19,7 @@ import { idsOf } from '../records/message-ids.ts';
 import type { ContextEvent, Target } from '../records/outcome.ts';
 import { newestFirst, PartialWindow } from '../window/partial-window.ts';
 import { currentMessage, messageAt, Removals, sharingRow } from '../records/past-messages.ts';
-import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
+import { countOf, seqsOf, within, withRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import { leftPrompt, type ChangedWindow, type Recount } from '../window/recount.ts';
 import { sumsOf } from '../window/skip-parts.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
@@ -29,13 +31,15 @@ import { Cuts, encodeCut, versionOfSeq, windowAt } from '../records/window-histo
 import type { EditKind } from '../records/window-history.ts';
 import { readWindow, RowSource } from '../window/window-items.ts';
 import type { WindowItem } from '../window/window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withReduced, withSummary } from '../records/window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withoutSeqs, withReduced, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 import { statusCut } from './tombstone.ts';
 import type { Transaction } from './transaction.ts';
 
 /** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
 const REOPENED_MAX = 256;
+/** Of those messages. They also end after as many results as one append may have. */
+const REOPENED_BYTES_MAX = 64 * 1024 * 1024;
 /** Messages that the edits of one command read to learn whether the window still has its floor. */
 const FLOOR_READS_MAX = 8192;
 const NO_REPLACEMENT = { replacementVersion: 0, replacementCount: 0, replacementFirst: 0, replacementExcluded: [] };
@@ -150,13 +154,24 @@ export function rewind(tx: Transaction, toSeq: number): void {
   const calls = new CallTracker(rows, target, removals);
   const { writes, count } = removals.remove(toSeq + 1, end, version);
   const isCleared = removals.lastCurrent(toSeq + 1, 1).length === 0;
-  forEachSeq(isCleared ? [] : within(taken, toSeq + 1, toSeq + 1 + REOPENED_MAX), (seq) => {
-    const row = messageAt(rows, context, seq, header.version);
-    if (row !== null) calls.remove(row);
-  });
+  if (!isCleared) reopenCalls(target, calls, within(taken, toSeq + 1, toSeq + 1 + REOPENED_MAX));
   calls.flush(writes);
   const kept = withoutBranches(header, [isCleared ? 1 : (taken[0] ?? end), end]);
   change(tx, { ...target, header: kept }, { kind: 'rewound', range: [toSeq + 1, header.lastSeq], writes, removed: count, removals, since, event: { type: 'rewound', context, version, toSeq } });
+}
+
+/** The calls that these messages answered wait for a result again. The first messages answer the calls that stay. */
+function reopenCalls({ rows, context, header, format }: Target, calls: CallTracker, seqs: SeqRanges): void {
+  let results = 0;
+  let bytes = 0;
+  for (const seq of seqsOf(seqs)) {
+    if (hasRule(format, 'boundedRewinds') && (results >= CALLS_MAX || bytes >= REOPENED_BYTES_MAX)) return;
+    const row = messageAt(rows, context, seq, header.version);
+    if (row === null) continue;
+    calls.remove(row);
+    results += row.linkCount;
+    bytes += row.bytes.length;
+  }
 }
 
 /** The window that a rewind to `toSeq` would leave. */
@@ -281,7 +296,7 @@ function editedWindow({ rows, context, header, format }: Target, after: Pick<Row
     const start = row === null || !hasRule(format, 'editsOfShortenedMessages') ? undefined : stepStarts(row)[one.stepsLeft - 1];
     return start !== undefined && (same === -1 || start < same) ? [{ ...one, resultTokensMax: 0 }] : [];
   });
-  const select = (orphans: readonly number[]): WindowState => ({ ...withReduced(without(window, isRemoved ? [seq, ...orphans] : orphans), reduced), stableSinceVersion: version + 1 });
+  const select = (orphans: readonly number[]): WindowState => ({ ...withReduced(withoutSeqs(window, isRemoved ? [seq, ...orphans] : orphans), reduced), stableSinceVersion: version + 1 });
   const edit = { seq, before: header, sourceBefore: new RowSource(rows, context), sourceAfter, row, leadingSeq, select };
   if (hasRule(format, 'localRecounts') || recount.agreesWithWholeUnit(edit)) return recount.after(edit);
   const orphans = orphansOf(rows, after, { context, window, lastSeq: header.lastSeq, seq, isRemoved });
@@ -290,7 +305,8 @@ function editedWindow({ rows, context, header, format }: Target, after: Pick<Row
 }
 
 /** The window as it was before version `since` added the first message that a rewind takes back, with the edits made since then. */
-function rewoundWindow({ rows, context, header, format }: Target, after: Pick<Rows, 'get'>, { toSeq, since }: { readonly toSeq: number; readonly since: number }): ChangedWindow {
+function rewoundWindow(target: Target, after: Rows, { toSeq, since }: { readonly toSeq: number; readonly since: number }): ChangedWindow {
+  const { rows, context, header, format } = target;
   // Clients clear a session this way, so no summary may stay.
   if (toSeq === 0) return { window: { ...EMPTY_WINDOW, firstSeq: header.lastSeq + 1, stableSinceVersion: header.version + 1 }, orphans: [] };
   const view = windowAt(rows, context, since - 1);
@@ -306,22 +322,25 @@ function rewoundWindow({ rows, context, header, format }: Target, after: Pick<Ro
   if (!hasSummary && countOf(liveRanges(then, lastSeq)) > 2 * SPAN_MAX) return remaining();
   const end = header.lastSeq + 1;
   const cuts = new Cuts(rows, context);
-  const edited = new Set<number>();
   let next: WindowState = { ...then, ...(hasSummary ? {} : NO_REPLACEMENT), stableSinceVersion: header.version + 1 };
   const firstCut = cuts.first((cut) => cut.version >= since);
   // Late results of the append that the rewind takes back in part are still in that window.
-  for (const seq of cuts.at(firstCut)?.late ?? []) edited.add(seq);
+  const late = cuts.at(firstCut)?.late ?? [];
+  const upToSeq = (window: WindowState): WindowState => (window.firstSeq > toSeq ? { ...window, firstSeq: end, excluded: [] } : { ...window, excluded: withRange(window.excluded, toSeq + 1, end) });
+  if (hasRule(format, 'boundedRewinds') && cuts.count - firstCut >= FOLLOWED_CUTS_MAX) {
+    return { window: windowFromRows({ ...target, rows: after }, { window: upToSeq(next), since, late }), orphans: [] };
+  }
+  const edited = new Set(late);
   for (let number = firstCut; number <= cuts.count; number++) {
     const cut = cuts.at(number);
     if ((cut?.kind !== 'replaced' && cut?.kind !== 'removed') || cut.isMetadata) continue;
     for (const seq of [cut.fromSeq, ...cut.late]) edited.add(seq);
-    next = without(next, cut.kind === 'removed' ? [cut.fromSeq, ...cut.late] : cut.late);
+    next = withoutSeqs(next, cut.kind === 'removed' ? [cut.fromSeq, ...cut.late] : cut.late);
   }
-  next = next.firstSeq > toSeq ? { ...next, firstSeq: end, excluded: [] } : { ...next, excluded: withRange(next.excluded, toSeq + 1, end) };
-  next = withoutReduced(next, (seq) => edited.has(seq));
+  next = withoutReduced(upToSeq(next), (seq) => edited.has(seq));
   const source = new RowSource(after, context);
   const torn = edited.size === 0 ? [] : tornPlaces(source, next, header.lastSeq, edited);
-  next = without(next, torn);
+  next = withoutSeqs(next, torn);
   // Within an append, sums do not tell yet what skip_parts takes out. Such a window is short.
   // Nor does an erased message tell what it counted while it was shortened.
   const isShortened = hasRule(format, 'editsOfShortenedMessages') && edited.size > 0 && (then.reduced ?? then.shrink) !== undefined;
@@ -350,14 +369,6 @@ function tornPlaces(source: RowSource, window: WindowState, lastSeq: number, edi
   const items = partial.items();
   const torn = new Set(items.filter(({ place, links }) => edited.has(place) && links.some(({ target }) => !inWindow(window, target))).map(({ unit }) => unit));
   return items.filter(({ unit }) => torn.has(unit)).map(({ place }) => place);
-}
-
-/** The window without some seqs; its sums stay. */
-function without(window: WindowState, seqs: readonly number[]): WindowState {
-  if (seqs.length === 0) return window;
-  let { excluded } = window;
-  for (const seq of seqs) if (seq >= window.firstSeq) excluded = withRange(excluded, seq, seq + 1);
-  return { ...window, excluded, pinned: window.pinned.filter((seq) => !seqs.includes(seq)) };
 }
 
 interface OrphanInput {

@@ -7,6 +7,10 @@ import { hourTokensOf, isOfPrompt } from '../records/calls/model-calls.ts';
 import { callerIn, callerOf } from '../records/people/callers.ts';
 import { isKnownCall, storedCall } from '../window/costs.ts';
 import { projectView } from '../window/fit-window.ts';
+import { PartialWindow } from '../window/partial-window.ts';
+import { RowSource } from '../window/window-items.ts';
+import { MessageHeads } from '../records/apply-caches.ts';
+import { hasRule } from '../records/format-rules.ts';
 import { refuse, windowEvent } from '../records/outcome.ts';
 import type { Reply, Target } from '../records/outcome.ts';
 import { hasServedCalls } from '../window/served-calls.ts';
@@ -25,6 +29,8 @@ const SLACK = 32;
 const PROVING_REPORTS = 3;
 /** A report below this share (1/4) of our count lacks its cached tokens. */
 const SHARE_MIN = 4;
+/** Messages that a report counts. So many fill their budget but for a share too small to matter. */
+const COUNTED_MAX = 8192;
 
 export function noteCacheMarks(tx: Transaction, { isHour }: CommandOf<'cache_marks'>): Reply {
   tx.setHeader(withRules(tx.target().header, { hasHourMarks: isHour }));
@@ -91,10 +97,8 @@ function withoutBilling(usage: Usage): Usage {
 function calibrate(target: Target, view: WindowView, lastUsage: Usage): ContextHeader | null {
   const { rows, context, header: before, config } = target;
   const { inputTokens, toolTokens } = lastUsage;
-  const { window, settings } = view;
-  // A window within its budget is answered whole, and its sum is known.
-  const isWhole = window.tokens <= messageRoom(settings.policy, settings.tokenBudget, settings);
-  const ofMessages = isWhole ? window.tokens : projectView(rows, context, view, { budgetTokens: null, full: false }).countedTokens;
+  const { settings } = view;
+  const ofMessages = sentTokens(target, view);
   const counted = ofMessages + likelyRecalled(view, ofMessages, inputTokens);
   const report = { counted, charged: inputTokens - toolTokens };
   const isSame = before.lastUsage !== null && sameUsage(before.lastUsage, lastUsage);
@@ -128,6 +132,20 @@ function calibrate(target: Target, view: WindowView, lastUsage: Usage): ContextH
     return isRepeated && isSame ? null : { ...header, reports };
   }
   return withCost(target, { ...header, reports }, cost);
+}
+
+/** Counted tokens of the messages that a read of this window shows. */
+function sentTokens({ rows, context, format }: Target, view: WindowView): number {
+  const { window, settings, lastSeq, version } = view;
+  const room = messageRoom(settings.policy, settings.tokenBudget, settings);
+  // A window within its budget is answered whole, and its sum is known.
+  if (window.tokens <= room) return window.tokens;
+  if (hasRule(format, 'boundedReports') && window.count > COUNTED_MAX) {
+    const newest = new PartialWindow(new RowSource(rows, context, { version, heads: new MessageHeads() }), window, lastSeq);
+    newest.addOlder(COUNTED_MAX, room);
+    if (newest.size === COUNTED_MAX) return Math.floor(room);
+  }
+  return projectView(rows, context, view, { budgetTokens: null, full: false }).countedTokens;
 }
 
 /** Only a read knows the size of its passages. Within their room, they are taken to explain what was charged. */

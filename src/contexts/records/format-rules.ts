@@ -156,6 +156,15 @@ const FIRST_FORMAT = {
   storedSetters: CHOICE_FORMAT,
   /** Messages are compared by their hashes, and never parsed (turns/same-messages.ts). */
   sameByHash: CHOICE_FORMAT,
+  /**
+   * A rewind over many cuts reads its window in place of the cuts (window/far-rewind.ts), and
+   * reopens the calls of a limited number of results (commands/edit-messages.ts).
+   */
+  boundedRewinds: CHOICE_FORMAT,
+  /** A withdrawn replacement checks only the messages that its cut can keep (commands/compact.ts). */
+  boundedWithdrawals: CHOICE_FORMAT,
+  /** A report of very many messages is taken to fill the budget (commands/usage-reports.ts). */
+  boundedReports: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

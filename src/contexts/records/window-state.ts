@@ -3,7 +3,7 @@ import { ASCENDING, STRING, UINT, list, record, withOptional } from '../../base/
 import type { ValueOf } from '../../base/codec.ts';
 import { replacementKey } from './message.ts';
 import type { Place } from './message.ts';
-import { gaps, holds, join, rangesOf } from '../../base/seq-ranges.ts';
+import { addRange, gaps, holds, join, rangesOf } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { SHOWN_SUMMARY, summaryKey, type ShownSummary } from './summary.ts';
 import { firstWhere } from '../../base/binary-search.ts';
@@ -96,6 +96,15 @@ export function summaryPlace({ summary }: WindowState): Place {
 /** The window with these messages whole again. Its sums stay. */
 export function withoutReduced(window: WindowState, isWhole: (seq: number) => boolean): WindowState {
   return window.reduced === undefined ? window : withReduced(window, window.reduced.filter(({ seq }) => !isWhole(seq)));
+}
+
+/** The window without some seqs. Its sums stay. */
+export function withoutSeqs(window: WindowState, seqs: readonly number[]): WindowState {
+  if (seqs.length === 0) return window;
+  const excluded = [...window.excluded];
+  for (const seq of seqs) if (seq >= window.firstSeq) addRange(excluded, seq, seq + 1);
+  const leaving = new Set(seqs);
+  return { ...window, excluded, pinned: window.pinned.filter((seq) => !leaving.has(seq)) };
 }
 
 /** Most log messages between the first of a window that has a policy and the newest one: a cut reads them all. */

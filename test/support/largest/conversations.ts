@@ -1,7 +1,6 @@
 /** The conversations that the cases start from. Each has `Stage.length` messages. */
 import { POLICY_LIMIT_MAX, type Policy } from '../../../src/contexts/index.ts';
-import { MESSAGES_MAX } from '../../../src/messages/message-limits.ts';
-import { append, BUDGET_MAX, edit, fill, policyOf, prose } from './requests.ts';
+import { saveAgain, BUDGET_MAX, edit, fill, policyOf, prose } from './requests.ts';
 import { put, text, turnMessage, user, type Json } from './requests.ts';
 import { times, type Conversation, type Stage } from './stage.ts';
 
@@ -41,11 +40,10 @@ export const EDITED: Conversation = {
     stage.run(put({ policy: policyOf({ limit: 4 }) }));
     const messages = times(stage.length, (i) => ({ id: `m${i}`, ...user(text()) }));
     fill(stage, messages);
-    for (let at = 0; at < messages.length; at += MESSAGES_MAX) {
-      const some = messages.slice(at, at + MESSAGES_MAX);
-      const changed = some.map((message) => ({ ...message, parts: [text('Changed.')] }));
-      stage.run(append(stage, changed, { upsert: true }));
-    }
+    saveAgain(
+      stage,
+      messages.map((message) => ({ ...message, parts: [text('Changed.')] })),
+    );
   },
 };
 

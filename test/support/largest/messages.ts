@@ -15,7 +15,7 @@ import { append, appendOf, assistant, beginCall, BUDGET_MAX, call } from './requ
 import { described, edit, endCall, fill, keyOf, LARGEST_MESSAGES } from './requests.ts';
 import { largestText, MESSAGE_BYTES, NO_BYTES, one, OPEN_DRAFTS } from './requests.ts';
 import { openDraft, originOf, policyOf, prose, put, result, shaOf, text } from './requests.ts';
-import { tool, turnMessage, user, type Append, type Json } from './requests.ts';
+import { saveAgain, tool, turnMessage, user, type Append, type Json } from './requests.ts';
 import { changingAll, searching, CONTEXT, on, times, type Case, type Stage } from './stage.ts';
 
 /** Calls that may be open beside a turn. */
@@ -71,10 +71,10 @@ async function rewinds(stage: Stage, rewindTo: number, erase = false): Promise<v
   assert.ok(stage.header.removedCount > removedCount);
 }
 
-/** The largest messages, as many as an agent's long session may have. */
-export function fillLarge(stage: Stage): void {
+/** The largest messages. They claim few tokens, so that all stay in the window. */
+function fillLarge(stage: Stage, count: number): void {
   const large = described([{ ...assistant(text(prose(MESSAGE_BYTES - 1024))), token_count: 1 }]);
-  for (let left = stage.most(150); left > 0; left--)
+  for (let left = stage.most(count); left > 0; left--)
     stage.run({ type: 'append', ...appendOf(large) });
 }
 
@@ -169,7 +169,7 @@ export const APPENDS: Case[] = [
   ),
   on(CHAT, 'a cut of large messages', (stage) => {
     stage.run(put({ policy: policyOf({ limit: POLICY_LIMIT_MAX }) }));
-    fillLarge(stage);
+    fillLarge(stage, 400);
     stage.run(put({ policy: policyOf({ limit: 4 }) }));
     return cuts(stage);
   }),
@@ -211,18 +211,26 @@ export const APPENDS: Case[] = [
     on(conversation, 'rewind of one message', (stage) => rewinds(stage, stage.length - 1)),
   ),
   changingAll(
-    on(WHOLE, 'rewind over edits of all earlier messages', (stage) => {
+    on(WHOLE, 'rewind over 20,000 edits of earlier messages', (stage) => {
       fill(stage, [user(text())]);
       const changed = times(Math.min(stage.length, stage.most(20_000)), (i) =>
         withMoreText(turnMessage(i)),
       );
-      for (let at = 0; at < changed.length; at += 100)
-        stage.run(append(stage, changed.slice(at, at + 100), { upsert: true }));
+      saveAgain(stage, changed);
+      return rewinds(stage, stage.length);
+    }),
+  ),
+  changingAll(
+    on(WHOLE, 'rewind over most edits that it follows', (stage) => {
+      fill(stage, [user(text())]);
+      const count = Math.min(stage.length / 16, stage.most(2000));
+      const changed = times(count, (i) => withMoreText(turnMessage(16 * i + 1)));
+      saveAgain(stage, changed);
       return rewinds(stage, stage.length);
     }),
   ),
   on(ROOM, 'rewind over large messages', (stage) => {
-    fillLarge(stage);
+    fillLarge(stage, 150);
     return rewinds(stage, stage.length);
   }),
   on(ROOM, 'rewind that stores most messages again', (stage) => {

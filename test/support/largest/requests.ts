@@ -120,6 +120,12 @@ export function fill(stage: Stage, messages: readonly Json[], each = MESSAGES_MA
   }
 }
 
+/** Upserts any number of messages. */
+export function saveAgain(stage: Stage, messages: readonly Json[]): void {
+  for (let at = 0; at < messages.length; at += MESSAGES_MAX)
+    stage.run(append(stage, messages.slice(at, at + MESSAGES_MAX), { upsert: true }));
+}
+
 export function put(settings: Partial<ContextConfig>) {
   return { type: 'put', settings, ifConfigRevision: -1, mustExist: false } satisfies Fields;
 }
