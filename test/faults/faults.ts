@@ -465,7 +465,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'answer-withdrawn-question': {
     source: 'src/contexts/commands/consequences/withdrawn-questions.ts',
-    from: "'message_replaced', ",
+    from: "event.type === 'message_replaced' || ",
     to: '',
     file: 'test/gateway/turns/withdrawals.test.ts',
     test: 'no stored answer follows a question that the model was not asked',
