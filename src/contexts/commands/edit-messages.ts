@@ -339,15 +339,25 @@ function rewoundWindow(target: Target, after: Rows, { toSeq, since }: { readonly
   }
   next = withoutReduced(upToSeq(next), (seq) => edited.has(seq));
   const source = new RowSource(after, context);
-  const torn = edited.size === 0 ? [] : tornPlaces(source, next, header.lastSeq, edited);
+  const isBounded = hasRule(format, 'boundedRewinds');
+  const suspects = isBounded ? new Set(edited.values().filter((seq) => answersOutside(source, next, seq))) : edited;
+  const torn = suspects.size === 0 ? [] : tornPlaces(source, next, header.lastSeq, suspects);
   next = withoutSeqs(next, torn);
   // Within an append, sums do not tell yet what skip_parts takes out. Such a window is short.
   // Nor does an erased message tell what it counted while it was shortened.
   const isShortened = hasRule(format, 'editsOfShortenedMessages') && edited.size > 0 && (then.reduced ?? then.shrink) !== undefined;
   const isShort = (next.stripped.length > 0 || isShortened) && countOf(liveRanges(next, header.lastSeq)) <= 2 * SPAN_MAX;
   if (isShort || !hasSummary) return { window: { ...next, ...sumsOf(readWindow(source, next, header.lastSeq), next, header.leadingSeq) }, orphans: [] };
-  const window = edited.size === 0 ? next : recounted({ context, window: then, next, places: [...edited, ...torn], header, leadingSeq: header.leadingSeq, rows, after, then: { version: since - 1, lastSeq } });
-  return { window, orphans: [] };
+  if (edited.size === 0) return { window: next, orphans: [] };
+  const places = [...edited, ...torn];
+  const isAlone = isBounded && then.stripped.length === 0 && !isShortened;
+  return { window: recounted({ context, window: then, next, places, header, leadingSeq: header.leadingSeq, rows, after, then: { version: since - 1, lastSeq }, isAlone }), orphans: [] };
+}
+
+/** Whether the window holds the message, but not one of the calls that it answers. */
+function answersOutside(source: RowSource, window: WindowState, seq: number): boolean {
+  const row = inWindow(window, seq) ? source.message(seq) : null;
+  return row !== null && rowLinks(row).some(({ target }) => !inWindow(window, target));
 }
 
 /**
@@ -403,21 +413,23 @@ interface RecountInput {
   readonly after: Pick<Rows, 'get'>;
   /** The version of `window`, and the last seq at it; absent: the present ones. */
   readonly then?: { readonly version: number; readonly lastSeq: number };
+  /** The window shortens nothing, so no message changes what another costs. */
+  readonly isAlone?: boolean;
 }
 
 /** `next` with sums that follow from those of `window`: only units with one of the `places` can cost something else. */
-function recounted({ context, window, next, places, header, leadingSeq, rows, after, then: past = header }: RecountInput): WindowState {
+function recounted({ context, window, next, places, header, leadingSeq, rows, after, then: past = header, isAlone = false }: RecountInput): WindowState {
   const read = (source: RowSource, state: WindowState, lastSeq: number, members: readonly Place[], leading = leadingSeq): { places: Place[]; tokens: number; count: number } => {
     const partial = new PartialWindow(source, state, lastSeq);
     for (const place of members) partial.add(place);
-    partial.completeUnits();
+    if (!isAlone) partial.completeUnits();
     const items = partial.items();
     return { places: items.map(({ place }) => place), ...sumsOf(items, state, leading) };
   };
   const sourceThen = new RowSource(rows, context, { version: past.version });
   const sourceNow = new RowSource(after, context);
   // The units of either state may be joined differently in the other: the same messages are counted in both.
-  const joined = read(sourceNow, next, header.lastSeq, [...places, ...read(sourceThen, window, past.lastSeq, places).places]).places;
+  const joined = isAlone ? [] : read(sourceNow, next, header.lastSeq, [...places, ...read(sourceThen, window, past.lastSeq, places).places]).places;
   const then = read(sourceThen, window, past.lastSeq, [...places, ...joined], header.leadingSeq);
   const now = read(sourceNow, next, header.lastSeq, then.places);
   return { ...next, tokens: window.tokens - then.tokens + now.tokens, count: window.count - then.count + now.count };

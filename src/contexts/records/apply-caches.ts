@@ -37,8 +37,8 @@ export class MessageHeads {
     return start === undefined || end === start ? undefined : this.#bytes.subarray(start, end);
   }
 
-  /** Caches the head of `row`, message `seq`, unless a later message is cached already. */
-  add(seq: number, row: Uint8Array): void {
+  /** Caches the head of `row`, message `seq`, unless a later message is cached already. `headBytes` spares decoding it. */
+  add(seq: number, row: Uint8Array, headBytes?: number): void {
     const next = this.#first + this.#starts.length;
     if (this.isEmpty || seq > next + GAP_MAX) {
       this.#first = seq;
@@ -48,7 +48,7 @@ export class MessageHeads {
       return;
     }
     while (this.#first + this.#starts.length <= seq) this.#starts.push(this.#used);
-    const length = decodeMessageRow(row)?.roleStart ?? 0;
+    const length = headBytes ?? decodeMessageRow(row)?.roleStart ?? 0;
     if (length > HEAD_BYTES_MAX) return;
     if (this.#used + length > this.#bytes.length) this.#move(Math.max(CAPACITY_MIN, 2 * (this.#used + length)), 0);
     this.#bytes.set(row.subarray(0, length), this.#used);

@@ -157,8 +157,8 @@ const FIRST_FORMAT = {
   /** Messages are compared by their hashes, and never parsed (turns/same-messages.ts). */
   sameByHash: CHOICE_FORMAT,
   /**
-   * A rewind over many cuts reads its window in place of the cuts (window/far-rewind.ts), and
-   * reopens the calls of a limited number of results (commands/edit-messages.ts).
+   * A rewind over many cuts reads its window in place of the cuts (window/far-rewind.ts). Any rewind
+   * recounts only edited messages, and reopens a limited number of calls (commands/edit-messages.ts).
    */
   boundedRewinds: CHOICE_FORMAT,
   /** A withdrawn replacement checks only the messages that its cut can keep (commands/compact.ts). */

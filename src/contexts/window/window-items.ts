@@ -112,7 +112,7 @@ export class RowSource {
       this.missing++;
       return null;
     }
-    if (place > 0) this.#heads?.add(place, row.bytes);
+    if (place > 0) this.#heads?.add(place, row.bytes, row.roleStart);
     this.#bytes += row.bytes.length;
     // A window of large messages would otherwise be in memory whole.
     return this.#heads === undefined ? row : withoutLongTexts(row);
