@@ -60,12 +60,12 @@ function rowOf(label: string, some: readonly Measurement[]) {
   const stalls = messages.map((n) => longest(some.filter(({ length }) => length === n))?.cpuMs);
   const { name = '', conversation } = longest(some)?.one ?? {};
   const heldBytes = Math.max(...some.map((one) => one.heldBytes));
-  return [label, `${name}; ${conversation?.name}`, ...stalls, mib(heldBytes)];
+  return [label, ...stalls, mib(heldBytes), `${name}; ${conversation?.name}`];
 }
 
 const lengths = messages.map((length) => `${length.toLocaleString('en')} messages, ms`);
 const byType = Map.groupBy(measurements, ({ one }) => one.type);
 const types = [...new Set(cases.map(({ type }) => type))];
 const rows = types.map((type) => rowOf(`\`${type}\``, byType.get(type) ?? []));
-const head = ['Command', 'Its longest case', ...lengths, 'Most memory, MiB'];
-console.log(tableOf(head, [...rows, rowOf('All commands', measurements)], 2));
+const head = ['Command', ...lengths, 'Most memory, MiB', 'Its longest case'];
+console.log(tableOf(head, [...rows, rowOf('All commands', measurements)]));

@@ -101,5 +101,5 @@ test('the gateway is measured, and stores each call once', async () => {
 test('the stall of each command is measured', async () => {
   const args = ['--messages', '100,200', '--share', '0.01'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'stalls', ...args]);
-  for (const row of ['`append`', '`salvage`', 'All commands']) assert.match(stdout, new RegExp(`^\\| ${row} \\| .+( \\| [\\d.,]+){3} \\|$`, 'm'));
+  for (const row of ['`append`', '`salvage`', 'All commands']) assert.match(stdout, new RegExp(`^\\| ${row} (\\| [\\d.,]+ ){3}\\| .+ \\|$`, 'm'));
 });

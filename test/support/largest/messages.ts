@@ -197,6 +197,18 @@ export const APPENDS: Case[] = [
   on(WHOLE, 'upsert of most results of one step', (stage) =>
     upserts(stage, oneStep(stage.most(MESSAGES_MAX)), withMoreText),
   ),
+  on(THINNED, 'upsert of the oldest messages', async (stage) => {
+    const oldest = times(stage.length - 4, (i) => i).filter((i) => i % 4 !== 3);
+    const changed = oldest
+      .slice(0, stage.most(MESSAGES_MAX))
+      .map((i) => withMoreText(turnMessage(i)));
+    const { version } = stage.header;
+    await stage.measure(append(stage, changed, { upsert: true }));
+    assert.partialDeepStrictEqual(stage.header, {
+      version: version + changed.length,
+      lastSeq: stage.length,
+    });
+  }),
   on(WHOLE, 'upsert of most bytes', (stage) => {
     const sized = (word: string) => user(text(prose(MESSAGE_BYTES - 1024, word)));
     const messages = times(stage.most(47), () => sized('old'));
