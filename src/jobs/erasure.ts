@@ -61,6 +61,8 @@ interface Round {
   readonly later: Erasures;
   /** Results of `stateOf` whose erasure has begun. */
   readonly seen: Set<string>;
+  /** The erasures whose rows are replaced. */
+  readonly replaced: Erasures;
   readonly startedAt: number;
   isArchiveErased: boolean;
   isIndexClean: boolean;
@@ -181,15 +183,17 @@ export class Erasure {
       erasures.set(context, erasure);
     }
     for (const context of listed.slice(ROUND_CONTEXTS_MAX)) await this.moveCosts(group, context);
-    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, inArchive: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: false };
+    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, inArchive: new Map(erasures), later: new Map(), seen, replaced: new Map(erasures), startedAt: performance.now(), isArchiveErased: false, isIndexClean: false };
   }
 
   /** A round may wait for nodes and disks for long. Further content must not stay readable until then. */
-  private async takeLater(group: GroupId, { later, seen }: Round): Promise<void> {
+  private async takeLater(group: GroupId, { later, seen, replaced }: Round): Promise<void> {
     for (const context of await this.listed(group)) {
       const state = this.stateOf(group, context);
       if (seen.has(state)) continue;
-      later.set(context, await this.eraseMessages(group, context));
+      const erasure = await this.eraseMessages(group, context, replaced);
+      later.set(context, erasure);
+      replaced.set(context, erasure);
       await this.moveCosts(group, context);
       seen.add(state);
     }
@@ -214,12 +218,14 @@ export class Erasure {
   }
 
   /** No ranges if the context is purged. */
-  private async eraseMessages(group: GroupId, context: string): Promise<{ incarnation: number; ranges?: readonly ErasedRange[] }> {
+  private async eraseMessages(group: GroupId, context: string, replaced?: Erasures): Promise<{ incarnation: number; ranges?: readonly ErasedRange[] }> {
     const { storage } = this.options;
     const header = headerOf(storage, group, context);
     const incarnation = header === null ? 0 : incarnationOf(header);
     if (header?.status === 'purged') return { incarnation };
-    return { incarnation, ranges: await eraseMessages({ storage, group, context, propose: (command) => this.groups.propose(group, { ...command, incarnation }) }) };
+    const earlier = replaced?.get(context);
+    const done = earlier?.incarnation === incarnation ? (earlier.ranges ?? []) : [];
+    return { incarnation, ranges: await eraseMessages({ storage, group, context, done, propose: (command) => this.groups.propose(group, { ...command, incarnation }) }) };
   }
 
   private async deleteRows(group: GroupId, purged: Purged, tables: readonly Table[]): Promise<void> {

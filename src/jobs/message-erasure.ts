@@ -2,9 +2,11 @@
  * Erases single messages of a context that goes on: finds the rows that hold their content, and replaces them through the log.
  * Erasure (erasure.ts) starts it, and then cleans the files of all replicas.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeErasures, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, needsErasing, PURGE_STEP_ROWS_MAX, skeletonOf, replacementKey, type CommandOf, type ErasedRange, type Keeps, type RowKey, type Table } from '../contexts/index.ts';
 import { headerOf, keyPages, type Storage } from '../storage/index.ts';
+import { holds, within, withRange, type SeqRanges } from '../base/seq-ranges.ts';
 import { JOBS, slices } from '../base/time-slices.ts';
 
 /** Rows without content are small; those of messages with many tool results less so. */
@@ -18,6 +20,8 @@ interface MessageErasureOptions {
   readonly storage: ErasedRows;
   readonly group: GroupId;
   readonly context: string;
+  /** The result of an earlier call, whose rows need not be replaced again. */
+  readonly done?: readonly ErasedRange[];
   /** Rejects unless the command is committed. */
   readonly propose: (command: CommandOf<'erase_rows'>) => Promise<unknown>;
 }
@@ -29,10 +33,11 @@ export async function eraseMessages(options: MessageErasureOptions): Promise<rea
   const header = headerOf(storage, group, context);
   if (erasures === null || header === null || header.status === 'purged') return [];
   const work = new MessageErasure(options);
-  for (const erasure of erasures) await work.erase(erasure);
+  const left = erasures.filter((erasure, i) => !isDeepStrictEqual(erasure, options.done?.[i]));
+  await work.erase(left);
   // Calls of trimmed messages are not known here.
-  if (erasures.some(({ fromSeq, endSeq }) => fromSeq < endSeq && fromSeq <= header.trimmedSeq)) await work.eraseTables(['openCall']);
-  if (erasures.some(({ sinceVersion }) => sinceVersion === 0)) await work.eraseTables(['keyed', 'keyedRing', 'cost', 'callId']);
+  if (left.some(({ fromSeq, endSeq }) => fromSeq < endSeq && fromSeq <= header.trimmedSeq)) await work.eraseTables(['openCall']);
+  if (left.some(({ sinceVersion }) => sinceVersion === 0)) await work.eraseTables(['keyed', 'keyedRing', 'cost', 'callId']);
   await work.eraseTables(['draftChunk']);
   if (header.mayHaveAttachments) {
     await work.eraseTables(['attachment'], encodeErasures([...erasures]));
@@ -52,10 +57,18 @@ class MessageErasure {
     this.options = options;
   }
 
-  async erase({ fromSeq, endSeq, sinceVersion, version, keeps }: ErasedRange): Promise<void> {
-    await this.eraseContents('message', fromSeq, endSeq, keeps);
-    await this.eraseContents('former', formerKey(fromSeq, 0), formerKey(endSeq, 0), keeps);
-    await this.eraseContents('replacement', replacementKey(sinceVersion, 0), replacementKey(version, 0));
+  /** A person's erasure lists each message alone, so many erasures share a scan and a command. */
+  async erase(erasures: readonly ErasedRange[]): Promise<void> {
+    const byKeeps = Map.groupBy(erasures, ({ keeps }) => keeps);
+    for (const [keeps, group] of byKeeps) {
+      const seqs = group.reduce((all: SeqRanges, { fromSeq, endSeq }) => withRange(all, fromSeq, endSeq), []);
+      await this.eraseContents('message', seqs, keeps);
+      await this.eraseContents('former', seqs.map((seq) => formerKey(seq, 0)), keeps);
+      // The next group must see what this one has left of a message.
+      await this.propose();
+    }
+    const versions = erasures.reduce((all: SeqRanges, { sinceVersion, version }) => withRange(all, sinceVersion, version), []);
+    await this.eraseContents('replacement', versions.map((version) => replacementKey(version, 0)));
     await this.propose();
   }
 
@@ -65,9 +78,9 @@ class MessageErasure {
     await this.propose();
   }
 
-  private async eraseContents(table: 'message' | 'former' | 'replacement', from: number, end: number, keeps?: Keeps): Promise<void> {
+  private async eraseContents(table: 'message' | 'former' | 'replacement', keys: SeqRanges, keeps?: Keeps): Promise<void> {
     const { storage, group, context } = this.options;
-    await this.each(table, { from, end }, async (key) => {
+    await this.each(table, keys, async (key) => {
       if (slices.isOver) await slices.next(JOBS);
       const row = decodeMessageRow(storage.get(group, table, context, key));
       if (row === null || !needsErasing(row, keeps)) return;
@@ -83,15 +96,18 @@ class MessageErasure {
     await this.add('openCall', id);
   }
 
-  /** Visits the keys of a table; `range` null: all. */
-  private async each(table: Table, range: { readonly from: number; readonly end: number } | null, visit: (key: RowKey) => Promise<void>): Promise<void> {
+  /** Visits the keys of a table; `ranges` null: all. A gap that is longer than a page is not scanned. */
+  private async each(table: Table, ranges: SeqRanges | null, visit: (key: RowKey) => Promise<void>): Promise<void> {
     const { storage, group, context } = this.options;
-    const after = range === null || range.from === 0 ? null : range.from - 1;
-    for await (const keys of keyPages(storage, { group, table, context, after, limit: PURGE_STEP_ROWS_MAX })) {
-      for (const key of keys) {
-        if (range !== null && Number(key) >= range.end) return;
-        await visit(key);
-      }
+    const limit = PURGE_STEP_ROWS_MAX;
+    if (ranges === null) {
+      for await (const keys of keyPages(storage, { group, table, context, after: null, limit })) for (const key of keys) await visit(key);
+      return;
+    }
+    for (let left = ranges; left[0] !== undefined; ) {
+      const keys = await storage.keys(group, table, context, { after: left[0] === 0 ? null : left[0] - 1, limit });
+      for (const key of keys) if (holds(left, Number(key))) await visit(key);
+      left = keys.length < limit ? [] : within(left, Number(keys.at(-1)) + 1, Number.MAX_SAFE_INTEGER);
     }
   }
 

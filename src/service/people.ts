@@ -1,4 +1,5 @@
 /** The erasure of a person in one context, and the fence that ends an erasure of many. catalog/bulk-eraser.ts drives both. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { minus, seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
@@ -7,6 +8,8 @@ import type { AuthoredCursor, Command, Reply, Share } from '../contexts/index.ts
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
 import { encodeForCluster, type Router } from '../replication/index.ts';
+
+const PENDING_PAUSE_MS = 500;
 
 /** The request behind a write. */
 export interface Requester {
@@ -116,11 +119,20 @@ export class People {
     do {
       const seqs = left.splice(-ERASED_AT_ONCE).reverse();
       const step = { context, person, seqs, readVersion, isLast: left.length === 0, hasLeftovers };
-      const reply = await this.#options.propose({ type: 'erase_author', ...step });
-      if (!reply.ok && reply.code === 'erasures_pending') break;
+      const reply = await this.#proposeWhenListable({ type: 'erase_author', ...step }, deadline);
+      if (mustWait(reply)) break;
       if (accepted(context, 'erase_author', reply).isDone) return 'redacted';
     } while (left.length > 0 && performance.now() < deadline);
     return 'left';
+  }
+
+  /** Waits while the list of pending erasures is full. A later call would read the whole room again. */
+  async #proposeWhenListable(command: Command, deadline: number): Promise<Reply> {
+    for (;;) {
+      const reply = await this.#options.propose(command);
+      if (!mustWait(reply) || performance.now() + PENDING_PAUSE_MS >= deadline) return reply;
+      await sleep(PENDING_PAUSE_MS);
+    }
   }
 
   /** Afterwards every earlier write with these hashes is in the index, or is refused (erasure-fences.ts). Throws ApiError. */
@@ -135,4 +147,8 @@ export class People {
     };
     await Promise.all(Array.from({ length: GROUP_COUNT }, (_, group) => inGroup(group)));
   }
+}
+
+function mustWait(reply: Reply): boolean {
+  return !reply.ok && reply.code === 'erasures_pending';
 }

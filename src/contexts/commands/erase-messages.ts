@@ -7,7 +7,7 @@ import { isTrimmed } from '../records/archive/archive-marks.ts';
 import { readAttachment, withoutErased } from '../records/attachments.ts';
 import { withoutBranches } from '../records/branches.ts';
 import { needsCompaction } from '../records/budget.ts';
-import { decodeErasures, encodeErasures, erasedSeqs, erasedWrite, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
+import { countErasures, decodeErasures, encodeErasures, erasedSeqs, erasedWrite, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
@@ -31,7 +31,7 @@ import type { Transaction } from './transaction.ts';
 
 /** Whether another erasure can be listed. */
 export function canErase({ rows, context, header }: Target): boolean {
-  return !header.erasing || erasuresOf(rows, context).length < ERASURES_MAX;
+  return !header.erasing || countErasures(rows, context) < ERASURES_MAX;
 }
 
 /** Lists removed messages to be erased, and discards ended drafts and the key of checksums, which may tell their text. */
@@ -43,7 +43,7 @@ export function eraseRange(tx: Transaction, { fromSeq, endSeq }: Pick<ErasedRang
   const erasure = { version, fromSeq, endSeq, sinceVersion, ...rest, ...skeletonsOf(tx) };
   const drafts = discardDrafts(rows, context, { withOpen: erasure.sinceVersion === 0 });
   const { checksumKey: _deleted, ...kept } = withoutBranches(header, [fromSeq, endSeq]);
-  tx.write([{ table: 'purging', context, key: '', value: encodeErasures([...erasuresOf(rows, context), erasure]) }, ...drafts.writes]);
+  tx.write([tx.erasures.write(context, [...tx.erasures.in(rows, context), erasure]), ...drafts.writes]);
   tx.setHeader({ ...kept, erasing: true, erasedVersion: version });
   for (const event of drafts.events) tx.emit(event);
   tx.emit({ type: 'erasing', context, version });
@@ -61,9 +61,8 @@ export function eraseFurther(tx: Transaction, ranges: readonly Pick<ErasedRange,
   const { version } = header;
   const sinceVersionOf = (seq: number): number => (withSummaries || header.summary !== undefined ? Math.max(1, versionOfSeq(rows, context, seq)) : version);
   const erasures = ranges.map((range) => ({ version, ...range, sinceVersion: sinceVersionOf(range.fromSeq), ...skeletonsOf(tx) }));
-  const value = encodeErasures([...erasuresOf(rows, context), ...erasures]);
   const kept = withoutBranches(header, ranges.flatMap(({ fromSeq, endSeq }) => [fromSeq, endSeq]));
-  tx.write([{ table: 'purging', context, key: '', value }]);
+  tx.write([tx.erasures.write(context, [...tx.erasures.in(rows, context), ...erasures])]);
   tx.storeHeader({ ...kept, erasedVersion: version });
 }
 

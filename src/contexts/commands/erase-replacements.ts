@@ -7,8 +7,7 @@
 import { copiesOf } from '../records/turns/copies.ts';
 import { RoleKind } from '../records/message.ts';
 import type { Target } from '../records/outcome.ts';
-import { encodeErasures, erasuresOf } from '../records/erasures.ts';
-import { Cuts, versionOfSeq } from '../records/window-history.ts';
+import { Cuts, decodeCutHead, versionOfSeq, type CutHead } from '../records/window-history.ts';
 import { replacementPlaces } from '../records/window-state.ts';
 import { Removals } from '../records/past-messages.ts';
 import { isTrimmed } from '../records/archive/archive-marks.ts';
@@ -31,12 +30,12 @@ const CUTS_MAX = 2048;
 export function eraseReplacements(tx: Transaction, from?: number): void {
   const target = tx.target();
   const { rows, context, header } = target;
-  const erasures = erasuresOf(rows, context);
+  const erasures = tx.erasures.in(rows, context);
   const erased = erasures.at(-1);
   if (erased === undefined) return;
   const [original = erased.fromSeq] = copiesOf(rows, context, [erased.fromSeq, erased.endSeq]);
   const since = from ?? firstVersionWith(target, Math.min(original, erased.fromSeq));
-  if (!hasReplacementSince(target, since)) return;
+  if (!hasReplacementSince(tx, since)) return;
 
   const hasSummary = (header.window.summary ?? header.summary?.next) != null;
   const isShown = header.window.replacementVersion >= since || hasSummary;
@@ -44,8 +43,7 @@ export function eraseReplacements(tx: Transaction, from?: number): void {
   const after = tx.target().header;
   const { version } = after;
   const wider = { ...erased, version, sinceVersion: Math.min(since, erased.sinceVersion) };
-  const value = encodeErasures([...erasures.slice(0, -1), wider]);
-  tx.write([{ table: 'purging', context, key: '', value }]);
+  tx.write([tx.erasures.write(context, erasures.with(-1, wider))]);
   tx.setHeader({ ...after, erasedVersion: version });
 }
 
@@ -61,11 +59,20 @@ function firstVersionWith({ rows, context, header }: Target, seq: number): numbe
   return writtenMs > copied.stampMs ? added : Math.min(added, copied.version);
 }
 
-function hasReplacementSince({ rows, context, header }: Target, version: number): boolean {
+function hasReplacementSince(tx: Transaction, version: number): boolean {
+  const { rows, context, header } = tx.target();
   if (header.window.replacementVersion >= version) return true;
-  const cuts = new Cuts(rows, context);
-  for (let number = cuts.count; number > cuts.count - CUTS_MAX; number--) {
-    const cut = cuts.at(number);
+  const storedCount = tx.stored.header(context)?.cutCount ?? 0;
+  const stored = (tx.storedCuts ??= new Map());
+  const read = (number: number): CutHead | null =>
+    number < 1 ? null : decodeCutHead(rows.get('cut', context, number));
+  const cutAt = (number: number): CutHead | null =>
+    number > storedCount ? read(number) : stored.getOrInsertComputed(number, read);
+  const oldest = header.cutCount - CUTS_MAX + 1;
+  // The search would reach its limit, unless it found a compaction.
+  if ((cutAt(oldest)?.version ?? -1) >= version) return true;
+  for (let number = header.cutCount; number >= oldest; number--) {
+    const cut = cutAt(number);
     if (cut === null || cut.version < version) return false;
     if (cut.kind === 'compact' && cut.bySummary !== true && cut.replacementCount > 0) return true;
   }

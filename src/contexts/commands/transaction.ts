@@ -11,12 +11,13 @@ import type { Command } from '../records/commands.ts';
 import { isVisible, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import type { Draft } from '../records/draft-rows.ts';
+import { PendingErasures } from '../records/erasures.ts';
 import { hasRule, stepFormat, type Rule } from '../records/format-rules.ts';
 import { MessageIds } from '../records/message-ids.ts';
 import type { ContextEvent, Outcome, Refusal, Reply, Target } from '../records/outcome.ts';
 import { headerWrite } from '../records/tables.ts';
 import type { IdIndex, RowKey, Rows, Table, Write } from '../records/tables.ts';
-import type { WindowView } from '../records/window-history.ts';
+import type { CutHead, WindowView } from '../records/window-history.ts';
 import { Recount } from '../window/recount.ts';
 import { WriteLog } from './write-log.ts';
 
@@ -130,6 +131,9 @@ export class Transaction {
   readonly index: number | undefined;
   /** Shared by all edits of the entry. */
   readonly recount = new Recount();
+  readonly erasures = new PendingErasures();
+  /** Cache of the stored cuts that the entry's erasures search, by number. */
+  storedCuts: Map<number, CutHead | null> | undefined;
   #format: number;
   readonly #runner: Runner;
   readonly #log: WriteLog;

@@ -3,6 +3,7 @@ import {
   ASCENDING,
   list,
   oneOf,
+  Reader,
   record,
   row,
   UINT,
@@ -70,4 +71,27 @@ export function erasedSeqs(rows: Rows, context: string): SeqRanges {
 /** Stores the seqs of complete erasures, or deletes the row for null. Needs POSITION_FORMAT. */
 export function erasedWrite(context: string, seqs: SeqRanges | null): Write {
   return { table: 'erased', context, key: '', value: seqs && ERASED.encode(seqs) };
+}
+
+/** The pending erasures during one command, which may list many. Each state is decoded once. */
+export class PendingErasures {
+  #last: { readonly value: Uint8Array; readonly erasures: readonly ErasedRange[] } | undefined;
+
+  in(rows: Pick<Rows, 'get'>, context: string): readonly ErasedRange[] {
+    const value = rows.get('purging', context, '');
+    if (value === undefined) return [];
+    if (this.#last?.value !== value) this.#last = { value, erasures: decodeErasures(value) ?? [] };
+    return this.#last.erasures;
+  }
+
+  write(context: string, erasures: readonly ErasedRange[]): Write {
+    this.#last = { value: encodeErasures(erasures), erasures };
+    return { table: 'purging', context, key: '', value: this.#last.value };
+  }
+}
+
+/** The number of pending erasures, without decoding them. */
+export function countErasures(rows: Pick<Rows, 'get'>, context: string): number {
+  const value = rows.get('purging', context, '');
+  return value === undefined ? 0 : new Reader(value, 1).uint();
 }

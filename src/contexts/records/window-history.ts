@@ -5,8 +5,8 @@
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { POLICY } from './budget.ts';
-import { ASCENDING, BOOL, DOUBLE, oneOf, record, row, STRING, UINT, UINT_OR_NONE, withOptional } from '../../base/codec.ts';
-import type { ValueOf } from '../../base/codec.ts';
+import { ASCENDING, BOOL, DOUBLE, oneOf, Reader, record, row, STRING, UINT, UINT_OR_NONE, withOptional } from '../../base/codec.ts';
+import type { Codec, ValueOf } from '../../base/codec.ts';
 import { isVisible } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
 import { messageAt } from './past-messages.ts';
@@ -80,7 +80,7 @@ export function isEdit(kind: CutKind): kind is EditKind {
   return EDIT_KINDS.includes(kind);
 }
 
-const BASE_CUT = record({
+const CUT_HEAD_FIELDS = {
   kind: oneOf<CutKind>('compact', 'last_n', 'skip_parts', 'late_result', 'bounds', 'recount', 'replaced', 'removed', 'rewound', 'cache_cost', 'cache_expired', 'refill', 'status'),
   /** Of the context after the command that cut. */
   version: UINT,
@@ -95,6 +95,9 @@ const BASE_CUT = record({
   fromSeq: UINT,
   toSeq: UINT,
   replacementCount: UINT,
+};
+const BASE_CUT = record({
+  ...CUT_HEAD_FIELDS,
   /** Seqs that left because of a late result. */
   late: ASCENDING,
   countAfter: UINT,
@@ -107,9 +110,18 @@ const BASE_CUT = record({
  * `bySummary`: a `compact` that summarise.ts made. `sameParts`: first parts that an edit left as they were, or -1 if it
  * changed nothing that a summary reads; only in contexts with summaries. `isMetadata`: a `replaced` that changed only metadata.
  */
-const CUT = withOptional(withOptional(withOptional(withOptional(BASE_CUT, 'firstSkipped', UINT), 'bySummary', BOOL, 1), 'sameParts', UINT_OR_NONE, 2), 'isMetadata', BOOL, 3);
+const withMarks = <T extends object>(base: Codec<T>) => withOptional(withOptional(withOptional(withOptional(base, 'firstSkipped', UINT), 'bySummary', BOOL, 1), 'sameParts', UINT_OR_NONE, 2), 'isMetadata', BOOL, 3);
+const CUT = withMarks(BASE_CUT);
 export interface CutRecord extends ValueOf<typeof CUT> {}
 export const { encode: encodeCut, decode: decodeCut } = row(CUT);
+
+const CUT_HEAD = withMarks(record(CUT_HEAD_FIELDS));
+export interface CutHead extends ValueOf<typeof CUT_HEAD> {}
+
+/** The first fields of a cut, without the window, which may list thousands of ranges. */
+export function decodeCutHead(bytes: Uint8Array | undefined): CutHead | null {
+  return bytes === undefined ? null : CUT_HEAD.read(new Reader(bytes, 1));
+}
 
 /** Record of one `compact` call under its version, kept for ever. */
 const COMPACTION = record({

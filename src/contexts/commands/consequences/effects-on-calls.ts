@@ -18,7 +18,7 @@ import { CALL_ROW } from '../../records/calls/model-calls.ts';
 import { billedCalls } from '../../records/calls/packed-calls.ts';
 import { removalOf } from '../../records/commands.ts';
 import { listAside, listDrafts, readDraft } from '../../records/draft-rows.ts';
-import { erasuresOf } from '../../records/erasures.ts';
+import { countErasures } from '../../records/erasures.ts';
 import type { Refusal } from '../../records/outcome.ts';
 import { Removals } from '../../records/past-messages.ts';
 import type { Write } from '../../records/tables.ts';
@@ -59,7 +59,7 @@ export function dropMarks(tx: Transaction, { command, before }: Applied): void {
   if (!hasErased(tx, before)) return;
   const { rows, context } = tx;
   const spares = (command.type === 'edit' || command.type === 'append') && tx.has('sparedMarks');
-  const added = spares && erasuresOf(rows, context).slice(erasuresOf(before, context).length);
+  const added = spares && tx.erasures.in(rows, context).slice(countErasures(before, context));
   const firstSeq = added ? Math.min(...added.map(({ fromSeq }) => fromSeq)) : 0;
   tx.write(unmarkWrites(rows, context, firstSeq));
 }
@@ -75,7 +75,7 @@ function hasErased(tx: Transaction, since: Snapshot): boolean {
 export function eraseCopies(tx: Transaction, { command, before }: Applied): Refusal | void {
   if (!hasErased(tx, before)) return;
   const { rows, context } = tx;
-  const erased = erasuresOf(rows, context).at(-1);
+  const erased = tx.erasures.in(rows, context).at(-1);
   if (erased === undefined) return;
   const copies = copiesOf(rows, context, [erased.fromSeq, erased.endSeq]);
   const removals = new Removals(rows, context);

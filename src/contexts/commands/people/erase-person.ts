@@ -16,7 +16,7 @@ import { isVisible } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import type { ContextHeader } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
-import { erasedSeqs, erasuresOf, pendingKeeps } from '../../records/erasures.ts';
+import { erasedSeqs, pendingKeeps } from '../../records/erasures.ts';
 import { fenceWrites, personHash } from '../../records/people/erasure-fences.ts';
 import { leavesTraces, leftoversWrites } from '../../records/people/leftovers.ts';
 import { refuse, windowEvent, type Refusal, type Reply } from '../../records/outcome.ts';
@@ -136,7 +136,8 @@ function withUnreadMessages({ rows, context, header, config }: Target, step: Ste
   const from = { seq: firstWhere(1, lastSeq + 1, isUnread) };
   const source = { rows, context, lastSeq, ownership: ownershipOf(config) };
   const { seqs, unsure, next } = authoredPage(source, { person: step.person, from });
-  const hers = seqsOf(minus(minus(seqs, unsure), erasedSeqs(rows, context)));
+  const sure = minus(seqs, unsure);
+  const hers = sure.length === 0 ? [] : seqsOf(minus(sure, erasedSeqs(rows, context)));
   const hasLeftovers = unsure.length > 0 || hers.length > ERASED_AT_ONCE || next !== null;
   const all = [...hers.slice(-ERASED_AT_ONCE).toReversed(), ...step.seqs];
   return { ...step, seqs: all, ...(hasLeftovers && { hasLeftovers }) };
@@ -146,9 +147,9 @@ function withUnreadMessages({ rows, context, header, config }: Target, step: Ste
  * Whether the message is already erased together with its author. A question that a moderator has
  * erased still has its author's id (skeletons.ts), so it must be erased again.
  */
-function isErasedAlready({ rows, context, format }: Transaction, seq: number): boolean {
+function isErasedAlready({ rows, context, format, erasures }: Transaction, seq: number): boolean {
   if (!hasRule(format, 'skeletons')) return holds(erasedSeqs(rows, context), seq);
-  return pendingKeeps(erasuresOf(rows, context), seq) === 'kind';
+  return pendingKeeps(erasures.in(rows, context), seq) === 'kind';
 }
 
 function endDrafts(tx: Transaction, drafts: readonly string[]): void {
