@@ -229,7 +229,7 @@ class ReadMessages {
       isDistant(target, place) &&
       this.#head(target) !== undefined &&
       !this.#readResults(target).has(place);
-    walk.hasUnlisted ||= targets.some(isUnlisted);
+    walk.hasUnlisted ||= distant.size >= DISTANT_MAX || targets.some(isUnlisted);
     return [...targets, ...distant, ...this.#pairs.resultsOf(place)];
   }
 }

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import { COMMAND_FORMAT, type Command, type Policy } from '../../../src/contexts/index.ts';
 import { removalOf } from '../../../src/contexts/records/commands.ts';
 import { TURN_FORMAT } from '../../../src/contexts/records/format-rules.ts';
+import { DISTANT_MAX, NEAR_MESSAGES } from '../../../src/contexts/records/tool-calls.ts';
 import { sumsOf } from '../../../src/contexts/window/skip-parts.ts';
 import { readWindow, RowSource } from '../../../src/contexts/window/window-items.ts';
 import {
@@ -17,7 +18,7 @@ import {
 import { policy, put, result, text, tool, user } from '../../support/contexts-fixture.ts';
 import type { MemoryRows } from '../../support/contexts-fixture.ts';
 import { begin, end } from '../marks/calls.ts';
-import { withId } from '../models/edits.ts';
+import { edit, withId } from '../models/edits.ts';
 import { CachingRows } from '../models/windows.ts';
 
 const RESULTS = 200;
@@ -113,6 +114,16 @@ describe('a step that alone exceeds the limit of the policy', () => {
     rows.run({ ...opening, turn: turn && { ...turn, append: append([tool('c0')]) } });
     assertCheap(rows, TAKE_BACK);
   });
+});
+
+it('in an older format, only the listed results leave with their calls, as in its release', () => {
+  const rows = Object.assign(new CachingRows(), { format: TURN_FORMAT });
+  const ids = Array.from({ length: 1200 }, (_, i) => `c${i}`);
+  const all = [user(), assistant(...ids.map(call)), ...ids.map((id) => tool(id))];
+  rows.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }));
+  for (const messages of [all.slice(0, 1000), all.slice(1000)]) rows.run(append(messages));
+  rows.run(edit(2, assistant()));
+  assert.equal(rows.head.window.count, all.length - NEAR_MESSAGES - DISTANT_MAX);
 });
 
 it('edits that change roles do not each read the newest turn', () => {
