@@ -2,7 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from 'fast-check';
-import { FACTS_FORMAT, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import {
+  FACTS_FORMAT,
+  TURN_FORMAT,
+  type Command,
+  type ContextHeader,
+} from '../../src/contexts/index.ts';
 import {
   append,
   codeOf,
@@ -49,6 +54,20 @@ test('a context that is restored in any order goes on as the saved one does', as
     assert.deepEqual(answered(rows.window()), answered(saved.window()));
   });
   await fc.assert(property, { numRuns: 5 });
+});
+
+test('a restore keeps the setters, and is refused while replicas may not decode them', () => {
+  const setBy = {
+    tokenBudget: 'caller',
+    limit: 'caller',
+    policy: 'app',
+    ttlSeconds: 'default',
+  } as const;
+  const step = stepOf(created({ setBy }, [user()]));
+  const rows = new MemoryRows();
+  assert.deepEqual([statusOf(rows, step), rows.config('c')?.setBy], ['restored', setBy]);
+  const older = Object.assign(new MemoryRows(), { format: TURN_FORMAT });
+  assert.equal(statusOf(older, step), 'invalid_command');
 });
 
 test('the calls of a restore that is given up do not enter the ledger', () => {
