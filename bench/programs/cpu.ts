@@ -36,14 +36,14 @@ interface Load {
 }
 
 const LOADS: readonly Load[] = [
-  { name: 'append', slice: 1000, open: (cluster) => inContexts(cluster, appends) },
-  { name: 'turn', slice: 300, open: (cluster) => inContexts(cluster, turns) },
+  { name: 'append', slice: 400, open: (cluster) => inContexts(cluster, appends) },
+  { name: 'turn', slice: 130, open: (cluster) => inContexts(cluster, turns) },
   {
     name: 'context-url',
-    slice: 200,
+    slice: 130,
     open: async (cluster) => chats(cluster, (chat) => `/v1/contexts/chat-${chat}`),
   },
-  { name: 'app-url', slice: 200, open: async (cluster) => chats(cluster, () => '/v1/apps/bench') },
+  { name: 'app-url', slice: 130, open: async (cluster) => chats(cluster, () => '/v1/apps/bench') },
 ];
 
 const options = startProgram('cpu', {
@@ -68,7 +68,7 @@ async function inContexts({ urls, root }: Cluster, open: typeof appends): Promis
     { length: CONTEXTS_EACH * options.clients },
     (_, i) => `${open.name}-${i}`,
   );
-  for (const id of ids) await application.fill(id, 0, 0);
+  await Promise.all(ids.map((id) => application.fill(id, 0, 0)));
   let calls = 0;
   return (client) => application.perform(ids[calls++ % ids.length] ?? '', client);
 }
@@ -127,12 +127,11 @@ const profileDirectory = options.profile ?? null;
 const runner = new Runner({ store: fastpaca(), nodes: 3, env, profileDirectory });
 try {
   const { against, loads } = options;
-  const clusters: Cluster[] = [];
-  for (const root of against === undefined ? [HERE] : [HERE, against])
-    clusters.push({
-      ...((await runner.startServers(fastpaca(root, root))) as RunningSubject),
-      root,
-    });
+  const start = async (root: string): Promise<Cluster> => {
+    const running = (await runner.startServers(fastpaca(root, root))) as RunningSubject;
+    return { ...running, root };
+  };
+  const clusters = await Promise.all((against === undefined ? [HERE] : [HERE, against]).map(start));
   const compared = against === undefined ? [] : ['The other', 'Ratio', 'Ratio of all runs'];
   printHead('Load', 'CPU ms each', ...compared);
   for (const load of loads) await compare(clusters, load);
