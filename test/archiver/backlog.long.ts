@@ -12,6 +12,7 @@ import { ApiError } from '../../src/base/errors.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { memoryCluster, meshNode } from '../support/archive/memory-positions.ts';
 import { Mesh } from '../support/mesh.ts';
+import { settingsOf } from '../../src/ingest/index.ts';
 
 const ALL = { fromSeq: 1, afterVersion: 0, countMax: 10_000, bytesMax: 64 * 1024 * 1024 };
 const TAIL_KEEP = 5;
@@ -81,7 +82,7 @@ async function acksOf(ids: readonly string[]): Promise<ArchiveAck[]> {
 }
 
 const trimmedSeq = (id: string): number => node.machine.rowsOf(id).header(id)?.trimmedSeq ?? 0;
-const small = { tokenBudget: 1000, policy: { strategy: 'last_n', limit: 3, skipKinds: [], targetRatio: 0.5, pin: true } } as const;
+const small = settingsOf({ token_budget: 1000, policy: { strategy: 'last_n', config: { limit: 3 } } });
 const byGroup = (a: string, b: string): number => groupOf(a) - groupOf(b) || Buffer.compare(Buffer.from(a), Buffer.from(b));
 
 const mesh = await Mesh.start(1, { groups: Array.from({ length: 256 }, (_, group) => group) });

@@ -11,9 +11,10 @@ import { CountingMetrics, KeptLog } from '../support/archive/memory-archive.ts';
 import { memoryCluster, meshNode } from '../support/archive/memory-positions.ts';
 import { openDatabase, type TestDatabase } from '../support/postgres/postgres.ts';
 import { Mesh, until, type MeshNode } from '../support/mesh.ts';
+import { settingsOf } from '../../src/ingest/index.ts';
 
 const GROUPS = 8;
-const SMALL = { tokenBudget: 1000, policy: { strategy: 'last_n', limit: 6, skipKinds: [], targetRatio: 0.5, pin: true } } as const;
+const small = (limit = 6) => settingsOf({ token_budget: 1000, policy: { strategy: 'last_n', config: { limit } } });
 const NOW = { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null } as const;
 let database: TestDatabase;
 let mesh: Mesh;
@@ -50,7 +51,7 @@ function unusedId(): string {
 
 async function create(): Promise<string> {
   const id = unusedId();
-  await node.store.put(id, SMALL);
+  await node.store.put(id, small());
   return id;
 }
 
@@ -152,7 +153,7 @@ describe('edits of archived conversations', () => {
             await node.store.append(id, bodyOf({ message: said(`${i} finished`) }), null, () => '', { draft: `${i}` });
             list.push({ seq: ++lastSeq, text: `${i} finished` });
           } else if (step.what === 'settings') {
-            await node.store.put(id, { ...SMALL, policy: { ...SMALL.policy, limit: 3 + (i % 8) } });
+            await node.store.put(id, small(3 + (i % 8)));
           } else if (step.what === 'compact') {
             await node.store.compact(id, bodyOf({ replacement: [said('summary')] }));
           } else {

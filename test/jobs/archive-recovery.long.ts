@@ -10,6 +10,7 @@ import { ALL_GROUPS } from '../../src/catalog/all-groups.ts';
 import { renderMessage } from '../../src/queries/index.ts';
 import { openTables } from '../archiver/tables.ts';
 import { Mesh } from '../support/mesh.ts';
+import { settingsOf } from '../../src/ingest/index.ts';
 
 const { database, client } = await openTables();
 const pool = new pg.Pool({ connectionString: database.url }).on('error', () => undefined);
@@ -51,14 +52,8 @@ const { store, router } = mesh.node('node-1');
 const ids = Array.from({ length: 20 }, (_, i) => `chat-${i}`);
 assert.ok(ids.some((id) => !router.hosts(groupOf(id))));
 for (const context of ids) {
-  const policy = {
-    strategy: 'last_n',
-    limit: 1,
-    skipKinds: [],
-    targetRatio: 1,
-    pin: true,
-  } as const;
-  await store.put(context, { policy });
+  const policy = { strategy: 'last_n', config: { limit: 1, target_ratio: 1 } };
+  await store.put(context, settingsOf({ policy, trigger_ratio: 1 }));
   const messages = ['one', 'two', 'three'].map((content) => ({ role: 'user', content }));
   await store.append(context, Buffer.from(JSON.stringify({ messages })), null);
   const acks = [{ context, upto: 3, version: 3, configRevision: 0 }];

@@ -10,6 +10,7 @@ import { ApiError } from '../../src/base/errors.ts';
 import { DamageError, stateKey } from '../../src/storage/disk-format.ts';
 import { GROUP, Mesh, type MeshNode, until } from '../support/mesh.ts';
 import { flipRowBit } from '../storage/stores.ts';
+import { settingsOf } from '../../src/ingest/index.ts';
 
 const message = (text: string): Buffer => Buffer.from(JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text }] } }));
 
@@ -171,7 +172,7 @@ describe('state machine', () => {
 
   it('what was trimmed is missed by nobody, what the window holds and what comes behind is', async () => {
     const node = await startOne();
-    await node.store.put('c', { policy: { strategy: 'last_n', limit: 3, skipKinds: [], targetRatio: 0.5, pin: true } });
+    await node.store.put('c', settingsOf({ policy: { strategy: 'last_n', config: { limit: 3 } } }));
     await node.store.append('c', Buffer.from('{"message":{"role":"system","parts":[]}}'), null);
     for (let i = 2; i <= 12; i++) await node.store.append('c', message(`m${i}`), null);
     const reply = await node.router.propose(GROUP, encodeCommand({ type: 'ack_archived', context: 'c', acks: [{ context: 'c', upto: 8, version: 12, configRevision: 0 }], tailKeep: 2 }, 1), 'essential');
