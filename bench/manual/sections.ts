@@ -39,6 +39,7 @@ export const SECTIONS: readonly Section[] = [
   { name: 'peak', needs: [program('taskset')], measure: peak },
   { name: 'gateway', needs: [file('portkey')], measure: gateway },
   { name: 'failover', needs: [], measure: failover },
+  { name: 'stalls', needs: [], measure: stalls },
   { name: 'size', needs: [], measure: size },
   { name: 'disk', needs: [postgres], measure: disk },
   { name: 'live', needs: REDIS, measure: live },
@@ -116,6 +117,23 @@ async function failover(run: Run): Promise<string> {
     'failed requests': 'Rolling restart: failed requests',
     'slowest request, ms': 'Rolling restart: slowest request, ms',
   });
+}
+
+async function stalls(run: Run): Promise<string> {
+  const printed = await run({ line: 'stalls', quick: '--messages 100,200 --share 0.01' });
+  const types = [
+    'append',
+    'edit',
+    'compact',
+    'call_begin',
+    'call_end',
+    'clear',
+    'erase_author',
+    'copy',
+  ];
+  const rows = [...types.map((type) => `\`${type}\``), 'All commands'];
+  const head = ['Command', '100 messages, ms', '100,000 messages, ms'];
+  return pickRows(printed, head, Object.fromEntries(rows.map((row) => [row, row])));
 }
 
 async function size(run: Run): Promise<string> {
