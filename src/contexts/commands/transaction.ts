@@ -15,8 +15,9 @@ import { PendingErasures } from '../records/erasures.ts';
 import { hasRule, stepFormat, type Rule } from '../records/format-rules.ts';
 import { MessageIds } from '../records/message-ids.ts';
 import type { ContextEvent, Outcome, Refusal, Reply, Target } from '../records/outcome.ts';
+import { decodeRemovals } from '../records/past-messages.ts';
 import { headerWrite } from '../records/tables.ts';
-import type { IdIndex, RowKey, Rows, Table, Write } from '../records/tables.ts';
+import type { IdIndex, Removed, RowKey, Rows, Table, Write } from '../records/tables.ts';
 import type { CutHead, WindowView } from '../records/window-history.ts';
 import { Recount } from '../window/recount.ts';
 import { WriteLog } from './write-log.ts';
@@ -111,6 +112,10 @@ export class Snapshot implements Rows {
     return (isCurrent ? stored.heads?.(id) : undefined) ?? new MessageHeads();
   }
 
+  removalBlock(context: string, key: number): readonly Removed[] | null {
+    return this.#tx.removalsAt(this, { table: 'removal', context, key });
+  }
+
   ids(): IdIndex | undefined {
     return this.#tx.idsAt(this);
   }
@@ -151,6 +156,10 @@ export class Transaction {
     call: undefined,
   };
   #ids: MessageIds | undefined;
+  /** Decoded blocks of removals, each with the write that it is from; without one, it is stored. */
+  #removals:
+    | Map<string, { write: Write | undefined; block: readonly Removed[] | null }>
+    | undefined;
   #isMergeDue = false;
   readonly #extras: { headers?: ReadonlyMap<string, ContextHeader>; isReported?: true } = {};
 
@@ -213,6 +222,17 @@ export class Transaction {
     const value = this.stored.get(row.table, row.context, row.key);
     if (value === undefined && row.table === 'message') this.#missed.push(Number(row.key));
     return value;
+  }
+
+  /** For Snapshot. Each edit asks for its block several times, and a block has up to 1,024 ranges. */
+  removalsAt(snapshot: Snapshot, row: Omit<Write, 'value'>): readonly Removed[] | null {
+    const name = `${row.context}\0${row.key}`;
+    const write = this.#log.find(row, snapshot.state.writeCount);
+    const known = this.#removals?.get(name);
+    if (known !== undefined && known.write === write) return known.block;
+    const block = decodeRemovals(this.readAt(snapshot, row));
+    (this.#removals ??= new Map()).set(name, { write, block });
+    return block;
   }
 
   /** For Snapshot. Once a message is written, the transaction keeps an index of its own. */

@@ -5,12 +5,11 @@
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { encodeUtf8, equalBytes, textOf, UINT, list, record, row } from '../../base/codec.ts';
-import type { ValueOf } from '../../base/codec.ts';
 import { decodeMessageRow, encodeMessageRow, erasedRow, formerKey, messageOf, rowLinks } from './message.ts';
 import type { MessageRow } from './message.ts';
 import { addRange, countOf, firstOf, gaps, join, lastOf, within } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
-import type { Rows, Write } from './tables.ts';
+import type { Removed, Rows, Write } from './tables.ts';
 
 const BLOCK_SEQS = 1024;
 /** Shorter parts are copied: sharing them would save less than it costs. */
@@ -19,12 +18,12 @@ const [ZERO, NINE] = [0x30, 0x39];
 
 /** Seqs from `from` up to, not including, `end`, ascending within their block. */
 const REMOVED = record({ from: UINT, end: UINT, version: UINT });
-interface Removed extends ValueOf<typeof REMOVED> {}
 const { encode: encodeBlock, decode: decodeBlock } = row(list(REMOVED));
+export { decodeBlock as decodeRemovals };
 const NONE: readonly Removed[] = [];
 
 export class Removals {
-  readonly #rows: Pick<Rows, 'get'>;
+  readonly #rows: Pick<Rows, 'get' | 'removalBlock'>;
   readonly #context: string;
   #hasAny: boolean;
   readonly #blocks = new Map<number, readonly Removed[]>();
@@ -107,10 +106,15 @@ export class Removals {
     return { writes, count };
   }
 
+  #read(number: number): readonly Removed[] | null {
+    const rows = this.#rows;
+    return rows.removalBlock ? rows.removalBlock(this.#context, number) : decodeBlock(rows.get('removal', this.#context, number));
+  }
+
   #block(number: number): readonly Removed[] {
     let block = this.#blocks.get(number);
     if (block === undefined) {
-      block = (this.#hasAny ? decodeBlock(this.#rows.get('removal', this.#context, number)) : null) ?? NONE;
+      block = (this.#hasAny ? this.#read(number) : null) ?? NONE;
       this.#blocks.set(number, block);
     }
     return block;

@@ -55,6 +55,13 @@ export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compa
 /** Tables in the image of a cold context, in its order: small rows that most reads need come first. Images store positions in this list: append only. */
 export const IMAGE_TABLES: readonly Table[] = ['revision', 'removal', 'summary', 'copies', 'marked', 'attachment', 'messageId', 'answers', 'compaction', 'cut', 'replacement', 'message', 'former', 'cost', 'callId', 'openCall', 'keyed', 'keyedRing', 'attachmentPiece'];
 
+/** Messages from `from` up to, not including, `end`, and the version that removed them. */
+export interface Removed {
+  readonly from: number;
+  readonly end: number;
+  readonly version: number;
+}
+
 export interface Write {
   readonly table: Table;
   readonly context: string;
@@ -103,6 +110,8 @@ export interface Rows {
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined;
   /** Cached heads of the context's messages, for a cut of its window. */
   heads?(context: string): MessageHeads | undefined;
+  /** A row of the table `removal`, decoded once for all steps of a command. */
+  removalBlock?(context: string, block: number): readonly Removed[] | null;
   /** Cached index of the client's message ids. */
   ids?(context: string): IdIndex | undefined;
 }
