@@ -100,7 +100,7 @@ function changeAndAdd(tx: Transaction, command: CommandOf<'append'>): Reply {
   const refused: { readonly seq: number; readonly id: string }[] = [];
   let isMetadata = command.rewindTo === -1;
   // Only the originals tell whose the copies are, so a room restores even those that it is about to erase.
-  const authored = (): readonly NewMessage[] => (command.rewindTo === -1 ? command.messages : withAuthorsOfRewound(start, command, start.rows));
+  const authored = (): readonly NewMessage[] => (command.rewindTo === -1 ? command.messages : withAuthorsOfRewound(start, command));
   const messages = tx.has('allCopiesKeepAuthors') ? authored() : tx.ignoringMisses(authored);
   const placed = messages.map((message): Placed | null => {
     const now = tx.target();

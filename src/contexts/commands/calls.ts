@@ -151,7 +151,7 @@ function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | n
     turnRefusal(before.header, open, turn) ??
     staleRefusal(before, turn);
   if (refusal !== null) return refusal;
-  const authored = withAuthorsOfCopies(before, turn, before.rows);
+  const authored = withAuthorsOfCopies(before, turn);
   const needsOriginals = tx.has('allCopiesKeepAuthors') && before.config.ownership !== undefined;
   const missing = needsOriginals ? rowsNeeded(tx, before) : null;
   if (missing !== null) return missing;

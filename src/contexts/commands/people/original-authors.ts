@@ -22,65 +22,59 @@ import { Originals } from './moved-answers.ts';
 const RESTORED_AT_ONCE = 1024;
 
 /** Gives the copies in a gateway turn their original authors. `turn.copies` lists the copies. */
-export function withAuthorsOfCopies(target: Target, turn: TurnChanges, hot: Rows): TurnChanges {
+export function withAuthorsOfCopies(target: Target, turn: TurnChanges): TurnChanges {
   const { append, copies } = turn;
   if (append === null || copies.length === 0) return turn;
   const seqs = new Map(copies.map(({ index, seq }) => [index, seq]));
-  const messages = asCopies(target, append.messages, { hot, originalOf: (i) => seqs.get(i) });
+  const messages = asCopies(target, append.messages, (i) => seqs.get(i));
   return { ...turn, append: { ...append, messages } };
 }
 
 /**
  * Gives a rewind's new messages their original authors, where they repeat messages that the rewind
- * removes. `hot` records the rows that were needed but are only in the archive.
+ * removes.
  */
 export function withAuthorsOfRewound(
   target: Target,
   command: CommandOf<'append'>,
-  hot: Rows,
 ): readonly NewMessage[] {
-  const { context, header, config, format } = target;
+  const { rows, context, header, config, format } = target;
   const { messages, erase, rewindTo } = command;
   if (!mayChangeAuthors(config.ownership ?? UNOWNED, messages)) return messages;
-  const keepsAll = hasRule(format, 'allCopiesKeepAuthors');
-  if (erase && !keepsAll) return messages;
-  const rows = keepsAll ? hot : target.rows;
+  if (erase && !hasRule(format, 'allCopiesKeepAuthors')) return messages;
   const removals = new Removals(rows, context);
   const taken = removals.firstCurrent(rewindTo + 1, header.lastSeq + 1, MESSAGES_MAX);
-  const seqs = findOriginals({ ...target, rows }, messages, seqsOf(taken));
-  return asCopies(target, messages, { hot: rows, originalOf: (i) => seqs[i] });
+  const seqs = findOriginals(target, messages, seqsOf(taken));
+  return asCopies(target, messages, (i) => seqs[i]);
 }
 
-interface Copying {
-  readonly hot: Rows;
-  /** The seq of the message that the one at this index repeats. */
-  readonly originalOf: (index: number) => number | undefined;
-}
-
-/** Gives each copy the author of its original, and a nameless answer its askers. */
+/**
+ * Gives each copy the author of its original, and a nameless answer its askers. `originalOf`: the seq
+ * of the message that the one at this index repeats.
+ */
 function asCopies(
   { rows, context, config, format }: Target,
   messages: readonly NewMessage[],
-  { hot, originalOf }: Copying,
+  originalOf: (index: number) => number | undefined,
 ): NewMessage[] {
   const { ownership = UNOWNED } = config;
-  const originals = new Originals({ rows: withTurnsRestored(rows, hot), context, ownership });
+  const originals = new Originals({ rows: withTurnsRestored(rows), context, ownership });
   const carriesAskers = hasRule(format, 'carriedAskers');
   return messages.map((message, index) => {
     const seq = originalOf(index);
     if (seq === undefined) return message;
-    const row = decodeMessageRow(hot.get('message', context, seq));
+    const row = decodeMessageRow(rows.get('message', context, seq));
     const author = row === null ? '' : personOf(row, ownership);
     return { ...message, author, ...(carriesAskers && { carried: originals.askersOf(seq, row) }) };
   });
 }
 
 /**
- * Wraps `rows` so that a message which is only in the archive is requested through `hot` together
- * with the messages before it. The search for an answer's askers stops at the first missing
- * message, so each retry of the command would otherwise fetch only one more message of the turn.
+ * When a message is only in the archive, also reads the messages before it, so that the refusal asks
+ * for them too (`rowsNeeded`). The search for an answer's askers stops at the first missing message,
+ * so each retry of the command would otherwise fetch only one more message of the turn.
  */
-function withTurnsRestored(rows: Rows, hot: Rows): Pick<Rows, 'get'> {
+function withTurnsRestored(rows: Rows): Pick<Rows, 'get'> {
   const asked = new Set<number>();
   return {
     get(table, context, key) {
@@ -89,7 +83,7 @@ function withTurnsRestored(rows: Rows, hot: Rows): Pick<Rows, 'get'> {
       const oldest = Math.max(1, Number(key) - RESTORED_AT_ONCE);
       for (let seq = Number(key); seq >= oldest && !asked.has(seq); seq--) {
         asked.add(seq);
-        hot.get(table, context, seq);
+        rows.get(table, context, seq);
       }
       return undefined;
     },
