@@ -9,6 +9,8 @@ export function withOptions(file: Settings = {}, options: Settings = {}) {
   if (setBy === undefined) return settings;
   settings.set_by = {
     ...setBy,
+    // This store's entry must not shorten or end an imported expiry.
+    ...(settings.ttl_seconds != null && { ttl_seconds: 'caller' }),
     ...(options.token_budget !== undefined && { token_budget: 'caller' }),
     ...(options.policy !== undefined && { policy: 'caller', limit: 'caller' }),
   };
