@@ -12,7 +12,8 @@ import { openai } from './protocols/openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import { promptTokensOf } from './plan/payer.ts';
 import type { Protocol } from './protocols/protocol.ts';
-import { isStream, relayAnswer, relayBytes, relayStream } from './relay/relay.ts';
+import { relayAnswer, relayBytes, relayStream } from './relay/relay.ts';
+import { isStream } from './relay/stream-label.ts';
 
 /**
  * The longest time that the end of a response waits for its billing record to be written. The wait

@@ -1,6 +1,5 @@
 /** The body of an upstream's answer, decompressed. Some servers compress whatever they are asked for. */
-import { once } from 'node:events';
-import { pipeline, Transform, Readable } from 'node:stream';
+import { finished, pipeline, Transform, Readable } from 'node:stream';
 import { arrayBuffer, text } from 'node:stream/consumers';
 import zlib from 'node:zlib';
 import { errors, type Dispatcher } from 'undici';
@@ -32,7 +31,7 @@ export async function decompressed({ headers, body }: RawAnswer): Promise<Answer
     .toReversed()
     .slice(0, ENCODINGS_MAX);
   if (decoders.length === 0) return body;
-  const first = await firstByteOf(body);
+  const [first] = await beginningOf(body, 1);
   if (first === undefined) return withReaders(Readable.from([]));
   // Some servers send deflate without its wrapper.
   const isRaw = decoders[0] === zlib.createInflate && first % 16 !== ZLIB_METHOD;
@@ -47,12 +46,17 @@ export function withReaders(body: Readable): AnswerBody {
   return Object.assign(body, { text: () => text(body), arrayBuffer: () => arrayBuffer(body) });
 }
 
-/** Leaves the byte in the stream. Undefined for an empty body. */
-async function firstByteOf(body: Readable): Promise<number | undefined> {
-  await Promise.race([once(body, 'readable'), once(body, 'end')]);
-  const bytes: Buffer | null = body.read();
-  if (bytes !== null) body.unshift(bytes);
-  return bytes?.[0];
+/** The first `size` bytes, or all of a shorter body. They stay in the stream. */
+export function beginningOf(body: Readable, size: number): Promise<Buffer> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
+  const read = (): void => {
+    const bytes: Buffer | null = body.read(size);
+    if (bytes === null) return;
+    body.off('readable', read).unshift(bytes);
+    resolve(bytes);
+  };
+  finished(body.on('readable', read), (error) => (error ? reject(error) : resolve(Buffer.of())));
+  return promise;
 }
 
 function bounded(): Transform {

@@ -13,7 +13,7 @@ import { SummaryJob, type SummaryJobOptions } from './summaries/summary-job.ts';
 import { checkUpstreams } from './upstream-check.ts';
 import type { Upstream } from './upstream.ts';
 
-export { withReaders } from './answer-body.ts';
+export { beginningOf, withReaders } from './answer-body.ts';
 export { AppUpstreams } from './app-upstreams.ts';
 export {
   brokenOff,
@@ -32,6 +32,7 @@ export { persist } from './retry-paid-writes.ts';
 export { roughTokens } from './rough-tokens.ts';
 export { SHRINK, withoutQuotes, type Refusal, type TooLong } from './refusal.ts';
 export type { ModelSizes, SizeKey } from './model-sizes.ts';
+export { endingOf, type Ending } from './stop-reasons.ts';
 export { isTruncated, leastTokensIn } from './truncation.ts';
 export { isStoreFailure, UnbilledCalls, warnUnrecorded } from './unbilled-calls.ts';
 export { type UpstreamReport } from './upstream-check.ts';

@@ -10,6 +10,7 @@ import {
 } from '../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
+import { endingOf } from '../../models/index.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { ChatAccumulator } from './chat-stream-accumulator.ts';
 import { withKnownCalls } from './messages-cuts.ts';
@@ -113,15 +114,19 @@ function messageOf(message: JsonObject): ItemMessage {
   };
 }
 
-/** Converts a choice to its stored form. Empty if it has no message, or a filter removed it all. */
+/**
+ * Converts a choice to its stored form. Empty if it has no message, the provider has discarded it,
+ * or a filter removed it all.
+ */
 function storedChoice({ message: given, finish_reason }: JsonObject) {
-  if (!isObject(given)) return [];
+  const ending = endingOf(finish_reason);
+  if (!isObject(given) || ending === 'discarded') return [];
   const answer = { ...given, role: 'assistant' };
   const message = withSpelling({
     ...messageOf({ ...answer, tool_call_id: null }),
     spelt: isPlainMessage(answer) ? undefined : { for: FORMAT, message: answer, isAnswer: true },
   });
-  const isFiltered = finish_reason === 'content_filter' && message.parts.length === 0;
+  const isFiltered = ending === 'filtered' && message.parts.length === 0;
   return isFiltered ? [] : [{ message, finish_reason }];
 }
 

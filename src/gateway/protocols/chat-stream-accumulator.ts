@@ -4,7 +4,7 @@
  * servers add.
  */
 import { cloneExact } from '../../base/exact-json.ts';
-import { asObject, isObject, numberFrom, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, numberFrom, stringFrom, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
 import { asUnfinished } from '../../prices/index.ts';
 import type { Accumulator } from './protocol.ts';
@@ -132,8 +132,14 @@ function merged(name: string, before: unknown, value: unknown): unknown {
     merge(object, value);
     return object;
   }
+  if (name === 'name' && typeof before === 'string') return joinName(before, stringFrom(value));
   if (typeof before !== 'string' || !GROWING.test(name)) return value;
   return name === 'data' ? joinBase64(before, String(value)) : before + value;
+}
+
+/** Some servers send a tool's name in pieces. Others repeat it in each chunk, as far as it is known. */
+function joinName(before: string, piece: string): string {
+  return piece.startsWith(before) ? piece : before + piece;
 }
 
 /** Mistral streams `content` as lists of parts and as strings in turn. */
@@ -151,14 +157,16 @@ function joinBase64(before: string, piece: string): string {
 
 /**
  * Merges a piece of a tool call into `calls`. Gemini sends no `index`: a piece then starts a call
- * if it has a new id, or a name and no id. Otherwise it continues the last call.
+ * if it has a new id, or a name and no id. Otherwise it continues the last call. So does a name that
+ * directly follows the id and name of that call.
  */
 function addCall(calls: unknown[], piece: unknown): void {
   const last = calls.at(-1);
   if (!isObject(last) || !isObject(piece) || piece['index'] != null)
     return addElement(calls, piece);
-  const called = piece['function'];
-  const begins = piece['id'] ? piece['id'] !== last['id'] : isObject(called) && called['name'];
+  const isInName = Boolean(last['id']) && !asObject(last['function'])['arguments'];
+  const hasNewName = !isInName && asObject(piece['function'])['name'];
+  const begins = piece['id'] ? piece['id'] !== last['id'] : hasNewName;
   if (begins) calls.push(cloneExact(piece));
   else merge(last, piece);
 }

@@ -12,7 +12,7 @@ import {
 } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
-import type { Medium } from '../../models/index.ts';
+import { endingOf, type Medium } from '../../models/index.ts';
 import { SUMMARY_PREFIX } from '../../reads/index.ts';
 import { CACHE_CONTROL } from './cache-breakpoints.ts';
 import { stopReasonOf } from './openai.ts';
@@ -123,9 +123,9 @@ export function isDeclined(
   response: JsonObject,
   { model, hasOutput }: { model: string; hasOutput: boolean },
 ): boolean {
-  const reason = stopReasonOf(response);
+  const ending = endingOf(stopReasonOf(response));
   const isClaude = /claude/i.test(`${model} ${response['model']}`);
-  return reason === 'refusal' || (reason === 'content_filter' && (isClaude || !hasOutput));
+  return ending === 'refused' || (ending === 'filtered' && (isClaude || !hasOutput));
 }
 
 /**

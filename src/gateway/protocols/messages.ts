@@ -3,6 +3,7 @@
  * as a part.
  */
 import { asObject, isObject, parseOr, stringFrom, type JsonObject } from '../../base/json.ts';
+import { endingOf, type Ending } from '../../models/index.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { withoutBreakpoints } from './cache-breakpoints.ts';
@@ -26,10 +27,10 @@ const FORMAT = 'anthropic';
  */
 const ATTRIBUTION = 'x-anthropic-billing-header:';
 /**
- * Stop reasons with which a response without content is not stored as an answer. `max_tokens` is
- * among them because a request with `max_tokens: 0` only fills the prompt cache.
+ * Endings with which a response without content is not stored as an answer. `cutOff` is among them
+ * because a request with `max_tokens: 0` only fills the prompt cache.
  */
-const UNANSWERED: readonly unknown[] = ['refusal', 'max_tokens'];
+const UNANSWERED: readonly Ending[] = ['refused', 'filtered', 'cutOff', 'interrupted'];
 
 export const messages: Protocol = {
   // Servers that offer both APIs often use OpenAI's errors and headers in the Messages API too.
@@ -77,7 +78,7 @@ export const messages: Protocol = {
   },
   validCut,
   withFreshThinking,
-  isPaused: ({ stop_reason }) => stop_reason === 'pause_turn',
+  isPaused: ({ stop_reason }) => endingOf(stop_reason) === 'paused',
   resumeTokenIn(members) {
     const { resumption, fallback_credit_token: credit } = asObject(
       members['stop_details'] ?? members,
@@ -98,8 +99,9 @@ export const messages: Protocol = {
 
   answerOf({ content, ...head }) {
     if (openai.stopErrorOf(head) !== null && !messages.hasOutput({ content })) return null;
-    if (!Array.isArray(content)) return null;
-    if (content.length === 0 && UNANSWERED.includes(head['stop_reason'])) return null;
+    const ending = endingOf(head['stop_reason']);
+    if (!Array.isArray(content) || ending === 'discarded') return null;
+    if (content.length === 0 && UNANSWERED.includes(ending)) return null;
     const message = { role: 'assistant', content };
     const spelt = { for: FORMAT, message, isAnswer: true } as const;
     return { messages: [withSpelling({ ...messageOf(message), spelt })], head };

@@ -8,10 +8,9 @@ import {
   type JsonObject,
 } from '../../base/json.ts';
 import { hasValue } from '../../messages/chat-messages.ts';
-import { leastTokensIn } from '../../models/index.ts';
+import { endingOf, leastTokensIn } from '../../models/index.ts';
 import type { Answer, Protocol } from './protocol.ts';
 
-const OVERFLOW = /^(?:model_context_window_exceeded|context_length_exceeded|model_length)$/;
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 
 export const openai = {
@@ -27,8 +26,11 @@ export const openai = {
   },
   stopErrorOf(response) {
     const reason = stopReasonOf(response);
-    if (typeof reason !== 'string' || !OVERFLOW.test(reason)) return null;
-    return { code: 'context_length_exceeded', message: `The model gave no answer: ${reason}.` };
+    if (endingOf(reason) !== 'overflow') return null;
+    return {
+      code: 'context_length_exceeded',
+      message: `The model gave no answer: ${stringFrom(reason)}.`,
+    };
   },
   hasOutput(response) {
     const messages = listIn(response['choices']).map((choice) => asObject(choice)['message']);
@@ -81,8 +83,8 @@ export function stopReasonOf(response: JsonObject): unknown {
 
 /** Whether a model or its filter has refused to go on with an answer, in any of the three APIs. */
 export function isRefusal({ messages, head }: Answer): boolean {
-  const reason = head['finish_reason'] ?? stopReasonOf(head);
-  if (reason === 'refusal' || reason === 'content_filter') return true;
+  const ending = endingOf(head['finish_reason'] ?? stopReasonOf(head));
+  if (ending === 'refused' || ending === 'filtered') return true;
   return messages.some(({ parts }) => parts.some(({ type }) => type === 'refusal'));
 }
 

@@ -168,7 +168,8 @@ export interface Protocol extends Vendor {
   errorEvent(error: { readonly code: string; readonly message: string }): ServerEvent;
 
   /**
-   * Converts a response to its stored form. Null if it holds no answer of this API. Never throws.
+   * Converts a response to its stored form. Null if it holds no answer of this API, or one that the
+   * provider has discarded. Never throws.
    */
   answerOf(response: JsonObject): Answer | null;
   responseOf(answer: Answer): JsonObject;

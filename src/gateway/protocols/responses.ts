@@ -16,8 +16,9 @@ import {
   speltMessageOf,
   type ItemMessage,
 } from '../../providers/index.ts';
+import { endingOf } from '../../models/index.ts';
 import { isAbridged } from '../plan/item-references.ts';
-import { openai } from './openai.ts';
+import { openai, stopReasonOf } from './openai.ts';
 import type { Protocol, RequestState } from './protocol.ts';
 import { ResponseAccumulator, withOwn } from './responses-stream-accumulator.ts';
 import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
@@ -90,7 +91,7 @@ export const responses: Protocol = {
   },
   withOwn,
   answerOf({ output, ...head }) {
-    if (!Array.isArray(output)) return null;
+    if (!Array.isArray(output) || endingOf(stopReasonOf(head)) === 'discarded') return null;
     const messages = output
       .filter(isObject)
       .map(itemReader({ isAnswer: true }))

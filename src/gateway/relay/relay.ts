@@ -18,6 +18,7 @@ import {
 import type { Respond } from '../call.ts';
 import { EventRelay, eventText, objectIn, type EventRelayOptions } from './event-relay.ts';
 import { ProgramStream, STREAM_HEADERS } from './program-stream.ts';
+import { isStream } from './stream-label.ts';
 import type { Protocol, Vendor } from '../protocols/protocol.ts';
 
 /** Time for which the events before the first output are held, in case a refusal follows. */
@@ -285,10 +286,6 @@ function failedWithin(
 
 export function errorText(protocol: Protocol, { code, message }: Failure): string {
   return eventText(protocol.errorEvent({ code, message }));
-}
-
-export function isStream({ headers }: UpstreamAnswer): boolean {
-  return String(headers['content-type']).startsWith('text/event-stream');
 }
 
 function headersOf(answer: UpstreamAnswer, { answerHeaders }: Vendor): OutgoingHttpHeaders {

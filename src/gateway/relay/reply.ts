@@ -10,13 +10,13 @@ import { eventText } from './event-relay.ts';
 import { ProgramStream } from './program-stream.ts';
 import {
   errorText,
-  isStream,
   relayAnswer,
   relayStream,
   relayWhole,
   type Relay,
   type Relayed,
 } from './relay.ts';
+import { isStream } from './stream-label.ts';
 
 interface ReplyOptions extends Omit<Relay, 'vendor'> {
   readonly onChunk: (json: string) => void;
@@ -49,7 +49,7 @@ export class Reply {
   async relay(answer: UpstreamAnswer | ApiError, own: JsonObject): Promise<Relayed> {
     const { protocol, body } = this.#call;
     const relay = { ...this.#options, vendor: protocol };
-    const isStreamed = !(answer instanceof ApiError) && this.#isStream(answer);
+    const isStreamed = !(answer instanceof ApiError) && answer.error === null && isStream(answer);
     const relayed = await relayAnswer(answer, relay, (given) => {
       if (!isStreamed)
         return relayWhole(given, relay, (whole) => protocol.withOwn?.(whole, own) ?? whole);
@@ -62,14 +62,6 @@ export class Reply {
 
   close(): void {
     this.#stream?.close();
-  }
-
-  #isStream(answer: UpstreamAnswer): boolean {
-    // Some servers and proxies label an event stream `text/plain`. Accept that if the program asked
-    // for a stream.
-    const isUnnamed =
-      this.#stream !== null && String(answer.headers['content-type']).startsWith('text/plain');
-    return answer.error === null && (isStream(answer) || isUnnamed);
   }
 
   /**

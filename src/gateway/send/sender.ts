@@ -7,6 +7,7 @@ import type { JsonObject } from '../../base/json.ts';
 import { LruCache } from '../../base/lru-cache.ts';
 import { failureOf, type Upstream, type UpstreamAnswer } from '../../models/index.ts';
 import type { Call } from '../call.ts';
+import { withStreamLabel } from '../relay/stream-label.ts';
 import type { Vendor } from '../protocols/protocol.ts';
 
 const INVALID = [400, 422];
@@ -68,8 +69,13 @@ export class Sender {
   #open(call: Call, { path, changes, signal }: Sending): Promise<UpstreamAnswer | ApiError> {
     const { api, headers, query } = call;
     const body = call.body?.send(changes) ?? null;
+    // Speech is streamed as audio.
+    const asksForEvents = call.body?.fields['stream'] === true && path !== '/audio/speech';
     return this.#upstream.open(path, { api, body, headers, query, signal }).then(
-      (answer) => (call.callerKey === 'withheld' ? explainWithheldKey(answer) : answer),
+      (given) => {
+        const answer = call.callerKey === 'withheld' ? explainWithheldKey(given) : given;
+        return asksForEvents ? withStreamLabel(answer) : answer;
+      },
       (error: unknown) => failureOf(error, signal),
     );
   }

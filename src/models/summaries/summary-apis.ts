@@ -29,7 +29,6 @@ interface SummaryApi {
   completionOf(answer: JsonObject): Completion;
 }
 
-const CUT_OFF = ['max_tokens', 'model_context_window_exceeded'];
 const THINKING: readonly unknown[] = ['thinking', 'redacted_thinking'];
 
 export const SUMMARY_APIS: Record<ModelApi, SummaryApi> = {
@@ -47,11 +46,9 @@ export const SUMMARY_APIS: Record<ModelApi, SummaryApi> = {
       max_tokens: max_tokens ?? max_completion_tokens,
     }),
     completionOf({ content, stop_reason, usage }) {
-      const reason = stringFrom(stop_reason);
-      const finish_reason = CUT_OFF.includes(reason) ? 'length' : reason;
       const blocks = Array.isArray(content) ? content.filter(isObject) : [];
       return {
-        choices: [{ message: { content: blocks }, finish_reason }],
+        choices: [{ message: { content: blocks }, finish_reason: stringFrom(stop_reason) }],
         hasThinking: blocks.some(({ type }) => THINKING.includes(type)),
         ...(isObject(usage) && { usage: usageOf(usage) }),
       };

@@ -16,6 +16,7 @@ import { brokenOff, CallMeter, completed, refused } from '../call-meter.ts';
 import { OpenCall, type CallParts } from '../open-call.ts';
 import { withoutQuotes } from '../refusal.ts';
 import { roughTokens } from '../rough-tokens.ts';
+import { endingOf, type Ending } from '../stop-reasons.ts';
 import { isTruncated, leastTokensIn } from '../truncation.ts';
 import { UpstreamError } from '../upstream.ts';
 import { SUMMARY_APIS, type Completion, type SummaryRequest } from './summary-apis.ts';
@@ -27,9 +28,10 @@ const INSTRUCTION_TOKENS = 180;
 const THINKING_TOKENS_MAX = 8192;
 /** Share of the first length that is asked for after an answer was cut off. */
 const SHORTER = 0.6;
-/** Values of finish_reason after which the text is a fragment. It would replace the whole summary. */
-const FILTERED = ['content_filter', 'refusal', 'sensitive'];
-const BROKEN_OFF = ['error', 'abort', 'insufficient_system_resource'];
+/** Endings after which the text is a fragment. It would replace the whole summary. */
+const FILTERED: readonly Ending[] = ['filtered', 'refused'];
+const BROKEN_OFF: readonly Ending[] = ['interrupted', 'paused', 'discarded'];
+const CUT_OFF: readonly Ending[] = ['cutOff', 'overflow'];
 /** Statuses of an outage that one request can cause too. 200: the error was within the answer. */
 const BREAKDOWNS = [200, 408, 500, 502, 504, 524];
 const RATE_CODE = /^429$|rate_limit/;
@@ -118,8 +120,8 @@ export class SummaryCalls {
     if (isTruncated(read, request.input, least)) return smaller();
     const { text, reason, isCutOff, lacksRoom } = textOf(answer);
     const fact = `broke off its answer (${reason})`;
-    if (FILTERED.includes(reason)) return refusalBy(task, fact);
-    if (BROKEN_OFF.includes(reason))
+    if (FILTERED.includes(endingOf(reason))) return refusalBy(task, fact);
+    if (BROKEN_OFF.includes(endingOf(reason)))
       return { kind: 'breakdown', error: modelError(model, fact), isPaid: false };
     if (lacksRoom && !limits.thinks) {
       this.limits.changeForm(task, { ...limits, thinks: true });
@@ -234,6 +236,6 @@ function textOf({ choices, usage, hasThinking = false }: Completion) {
     message?.reasoning,
     usage?.completion_tokens_details?.reasoning_tokens,
   ].some(Boolean);
-  const isCutOff = reason === 'length';
+  const isCutOff = CUT_OFF.includes(endingOf(reason));
   return { text, reason, isCutOff, lacksRoom: isCutOff && hasThought };
 }

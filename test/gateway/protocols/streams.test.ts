@@ -37,6 +37,33 @@ const LISTS: Record<string, [member: string, pieces: object[], whole: object[]]>
     ],
     [{ id: 'a', ...named('f', '13') }, named('g', '2')],
   ],
+  'a name in pieces is joined': [
+    'tool_calls',
+    [
+      { index: 0, id: 'a', ...named('find_', '') },
+      { index: 1, id: 'b', type: 'custom', custom: { name: 'ru' } },
+      { index: 0, ...named('order', '1') },
+      { index: 1, custom: { name: 'n' } },
+    ],
+    [
+      { id: 'a', ...named('find_order', '1') },
+      { id: 'b', type: 'custom', custom: { name: 'run' } },
+    ],
+  ],
+  'a name in pieces is joined without an index too': [
+    'tool_calls',
+    [{ id: 'a', ...named('find_', '') }, named('order', '1'), named('next', '2')],
+    [{ id: 'a', ...named('find_order', '1') }, named('next', '2')],
+  ],
+  'a name that is repeated, or repeated as it grows, counts once': [
+    'tool_calls',
+    [
+      { index: 0, ...named('find_', '') },
+      { index: 0, ...named('find_order', '1') },
+      { index: 0, ...named('find_order', '2') },
+    ],
+    [named('find_order', '12')],
+  ],
   'a repeated id continues its call': [
     'tool_calls',
     [

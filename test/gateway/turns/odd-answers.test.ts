@@ -1,12 +1,14 @@
-/** An upstream may put any JSON where a text or a number belongs. */
+/** Odd answers of an upstream: any JSON for a text or a number, wrong labels, discarded output. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { eventText } from '../../../src/gateway/relay/event-relay.ts';
 import { SUMMARY_APIS } from '../../../src/models/summaries/summary-apis.ts';
 import { say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
+import { endedBy, PROTOCOLS } from '../protocols/endings.ts';
 import { startGateway, user } from '../calls/setup.ts';
 
-const { model, url, get } = await startGateway();
+const { model, url, get, stored } = await startGateway();
 const ODD = { toString: 1 };
 let count = 0;
 
@@ -44,4 +46,63 @@ test('a summary with an odd end is read', () => {
   const content = [{ type: 'text', text: 'Gist' }];
   const answer = { content, stop_reason: ODD, usage: { input_tokens: ODD } };
   assert.match(JSON.stringify(SUMMARY_APIS.anthropic.completionOf(answer)), /Gist/);
+});
+
+const post = (path: string, body: object) =>
+  fetch(`${url}/v1/${path}`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ model: 'gpt-4o', ...body }),
+  });
+
+test('a stream is known by its first bytes, whatever its Content-Type', async () => {
+  for (const protocol of PROTOCOLS) {
+    const events = protocol.eventsOf(endedBy(protocol, 'stop'), {}).map(eventText);
+    for (const type of [null, 'application/json', 'application/octet-stream', 'text/plain']) {
+      const id = `odd-${++count}`;
+      for (const base of [`contexts/${id}/v1`, '.']) {
+        model.next.push(({ out }) => {
+          out.writeHead(200, type === null ? {} : { 'content-type': type }).write('\n');
+          out.end(events.join(''));
+        });
+        const body = { stream: true, [protocol.member]: [user('When?')] };
+        const answer = await post(`${base}${protocol.path}`, { ...body, store: base !== '.' });
+        assert.match(await answer.text(), /^data: .*Friday/m);
+        assert.match(String(answer.headers.get('content-type')), /^text\/event-stream/);
+      }
+      assert.deepEqual(await stored(id), ['When?', 'Friday.'], `${protocol.path} as ${type}`);
+    }
+  }
+});
+
+test('an unlabelled body that is no stream is read as a whole', async () => {
+  const whole = JSON.stringify(endedBy(PROTOCOLS[0], 'stop'));
+  for (const [text, status] of [
+    [whole, 200],
+    [' '.repeat(100) + whole, 200],
+    ['<html>', 502],
+    ['', 502],
+  ] as const) {
+    model.next.push(({ out }) => void out.writeHead(200, {}).end(text));
+    const body = { stream: true, messages: [user('When?')] };
+    const answer = await post(`contexts/odd-${++count}/chat/completions`, body);
+    assert.equal(answer.status, status, await answer.text());
+  }
+});
+
+test('an answer that its provider discards is billed, passed on, and not stored', async () => {
+  const reasons = ['schema_enforcement_failed', 'malformed_tool_use', 'MALFORMED_FUNCTION_CALL'];
+  for (const protocol of PROTOCOLS) {
+    for (const [i, reason] of reasons.entries()) {
+      const id = `odd-${++count}`;
+      const discarded = endedBy(protocol, reason);
+      const stream = i === 0;
+      const events = protocol.eventsOf(discarded, {}).map(eventText).join('');
+      model.next.push(({ out }) => void out.end(stream ? events : JSON.stringify(discarded)));
+      const body = { stream, [protocol.member]: [user('When?')] };
+      assert.match(await (await post(`contexts/${id}/v1${protocol.path}`, body)).text(), /Friday/);
+      assert.deepEqual(await stored(id), [], `${protocol.path}: ${reason}`);
+      assert.partialDeepStrictEqual(await get(`${id}/costs`), { calls: [{ status: 'completed' }] });
+    }
+  }
 });
