@@ -6,6 +6,7 @@ export { EVERY_APP, forkedWithDefaults, isPlain, withAppDefaults } from './app-d
 export type { AppDefaults, ContextDefaults } from './app-defaults.ts';
 export { fileDigest, isLink, linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
+export { API_FIELDS } from './api-fields.ts';
 export { CHAT_MESSAGE_FIELDS } from '../messages/chat-messages.ts';
 export { CLAIM_BODY, CLAIM_PATTERN, decodeClaimToken, encodeClaimToken, parseClaim } from './claim-requests.ts';
 export type { ClaimRequest } from './claim-requests.ts';

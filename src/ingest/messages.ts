@@ -14,6 +14,7 @@ import { inApiSpelling } from '../messages/gemini-spelling.ts';
 import { givenTime, originalTimes } from './given-time.ts';
 import { asObject, isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
+import { API_FIELDS, metadataWithFields } from './api-fields.ts';
 import { withAppDefaults, type AppDefaults } from './app-defaults.ts';
 import { settingsToCreate, type NewSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from '../base/validation.ts';
@@ -70,14 +71,17 @@ interface ParsedCompact {
 }
 
 const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create', 'imported', 'window'], rewind: ['to_seq', 'messages', 'if_version', 'window'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
-const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', 'branch', 'author', ...CHAT_MESSAGE_FIELDS] as const;
-const FIRST_CHAT_FIELD = MESSAGE_FIELDS.length - CHAT_MESSAGE_FIELDS.length;
+const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', 'branch', 'author', ...CHAT_MESSAGE_FIELDS, ...API_FIELDS] as const;
+const FIRST_CHAT_FIELD = MESSAGE_FIELDS.indexOf(CHAT_MESSAGE_FIELDS[0]);
+const FIRST_API_FIELD = MESSAGE_FIELDS.length - API_FIELDS.length;
 const PARTS_FIELD = MESSAGE_FIELDS.indexOf('parts');
 const CONTENT_FIELD = MESSAGE_FIELDS.indexOf('content');
 /** Around the string of a `content`, to make one text part of it. */
 const TEXT_PART = [Buffer.from('[{"type":"text","text":'), Buffer.from('}]')] as const;
 const EMPTY = new Uint8Array(0);
 const NO_TEXT = Buffer.alloc(0);
+const NO_PARTS: readonly unknown[] = [];
+const EMPTY_LIST = Uint8Array.from(Buffer.from('[]'));
 const EMPTY_OBJECT = Uint8Array.from(Buffer.from('{}'));
 /** Commands hold the number above it. */
 const VERSION = { min: 0, max: Number.MAX_SAFE_INTEGER - 1, absent: -1 };
@@ -165,14 +169,14 @@ function parseBody(body: Buffer, kind: keyof typeof BODY_FIELDS, limits: IngestL
 class MessageSpans {
   start = 0;
   end = 0;
-  /** Start and end of each field, in the order of MESSAGE_FIELDS; both 0 if it is absent. Only fields of Chat Completions make it grow. */
+  /** Start and end of each field, in the order of MESSAGE_FIELDS; both 0 if it is absent. Only fields of the providers' APIs make it grow. */
   readonly fields: number[] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
   /** Start and end of each part. */
   readonly parts: number[] = [];
 
   text(body: Buffer, field: (typeof MESSAGE_FIELDS)[number]): Buffer {
     const at = 2 * MESSAGE_FIELDS.indexOf(field);
-    return body.subarray(this.fields[at], this.fields[at + 1]);
+    return body.subarray(this.fields[at] ?? 0, this.fields[at + 1] ?? 0);
   }
 }
 
@@ -247,12 +251,12 @@ class BodyScan {
   /** Calls `value` at the value of each member, with the index of its key in `fields` or -1. It must consume the value, and returns true to forgive an unknown key. */
   private members(fields: readonly string[], path: string, value: (field: number) => boolean | undefined): void {
     const { scanner } = this;
-    let seen = 0;
+    const seen: number[] = [];
     scanner.open();
     while (scanner.nextMember()) {
       const field = scanner.keyIn(fields);
-      const name = this.problem === null && (field < 0 || (seen & (1 << field)) !== 0) ? scanner.key() : null;
-      if (field >= 0) seen |= 1 << field;
+      const name = this.problem === null && (field < 0 || seen.includes(field)) ? scanner.key() : null;
+      if (field >= 0 && !seen.includes(field)) seen.push(field);
       const isForgiven = value(field) === true;
       if (name === null || isForgiven) continue;
       const message = field < 0 ? `Unknown field "${name}". Allowed here: ${fields.join(', ')}.` : `Field "${name}" is given twice. Send it once.`;
@@ -298,7 +302,9 @@ function draft(body: Buffer, spans: MessageSpans | undefined, given: unknown, pa
     const { messages, fields } = parseBody(text, 'edit', limits);
     return draft(text, messages[0], fields['message'], path, limits);
   }
-  const { role, id, metadata, parts, content } = value;
+  const { role, id, metadata, content } = value;
+  // Anthropic's change of the effort needs no content.
+  const { parts = content === undefined && value['output_config'] != null ? NO_PARTS : undefined } = value;
   if (typeof role !== 'string' || role === '' || exceeds(role, ROLE_BYTES_MAX)) throw invalid(`${path}.role`, `role must be a non-empty string of at most ${ROLE_BYTES_MAX} bytes.`);
   if (id !== undefined && !isMessageId(id)) throw invalid(`${path}.id`, `id must be a string of at most ${ID_BYTES_MAX} bytes in valid Unicode, and not "." or "..".`);
   if (metadata !== undefined && !isObject(metadata)) throw invalid(`${path}.metadata`, 'metadata must be a JSON object.');
@@ -308,6 +314,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, given: unknown, pa
   const countMax = value['inserted_at'] === undefined ? TOKEN_COUNT_MAX : Number.MAX_SAFE_INTEGER;
   const tokenCount = integer(value['token_count'], `${path}.token_count`, { min: 0, max: countMax, absent: -1 });
   const drafted = chat?.parts ?? (typeof content === 'string' ? [textDraft(content, spans.text(body, 'content').length)] : partDrafts(spans, content === undefined ? 'parts' : 'content', content ?? parts, path));
+  const withFields = spans.fields.length > 2 * FIRST_API_FIELD ? metadataWithFields(value, { path, partCount: drafted.length, textOf: (name) => spans.text(body, name).toString() }) : null;
   const whole = role === 'tool' ? { role, parts: drafted.map((part) => part.value) } : null;
   return {
     path,
@@ -316,8 +323,8 @@ function draft(body: Buffer, spans: MessageSpans | undefined, given: unknown, pa
     roleText: spans.text(body, 'role'),
     roleKind: RoleKind[STORED_ROLES.get(role) ?? 'other'],
     idText: id === undefined || id === '' ? EMPTY : idLiteral(id, spans.text(body, 'id')),
-    partsText: chat?.text ?? (typeof content === 'string' ? Buffer.concat([TEXT_PART[0], spans.text(body, 'content'), TEXT_PART[1]]) : spans.text(body, content === undefined ? 'parts' : 'content')),
-    metadataText: metadata === undefined ? EMPTY_OBJECT : spans.text(body, 'metadata'),
+    partsText: parts === NO_PARTS ? EMPTY_LIST : chat?.text ?? (typeof content === 'string' ? Buffer.concat([TEXT_PART[0], spans.text(body, 'content'), TEXT_PART[1]]) : spans.text(body, content === undefined ? 'parts' : 'content')),
+    metadataText: withFields !== null ? Buffer.from(withFields) : metadata === undefined ? EMPTY_OBJECT : spans.text(body, 'metadata'),
     parts: whole === null ? drafted : drafted.map((part) => ({ ...part, ...classifyPart(part.value, whole) })),
     // A message that was read from here has the count of the text that it had then.
     tokenCount: value['inserted_at'] === undefined ? tokenCount : -1,

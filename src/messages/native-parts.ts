@@ -1,7 +1,7 @@
 /**
  * Parts of Gemini and blocks of Bedrock Converse, which have no `type` and are known by their
  * members. They are stored unchanged; readers take them in the typed layouts that this file gives.
- * Sources: Part in google-genai 3.12, ContentBlock in botocore 1.45.
+ * Sources: Part in google-genai 3.12, ContentBlock in @aws-sdk/client-bedrock-runtime 3.1204.
  */
 import { asObject, isObject, stringFrom, type JsonObject } from '../base/json.ts';
 
@@ -86,6 +86,8 @@ const BEDROCK: Readonly<Record<string, Reader>> = {
     title,
     content: [{ type: 'text', text: textOf(content) ?? '' }],
   }),
+  toolAddition: ({ tool }) => ({ type: 'tool_addition', tool }),
+  toolRemoval: ({ tool }) => ({ type: 'tool_removal', tool }),
   // A cache mark belongs to one request. Parts of a type `data-…` are never sent.
   cachePoint: () => ({ type: 'data-cache-point' }),
 };

@@ -141,6 +141,13 @@ interface AnyTurn {
   passage?: MessageRun | undefined;
 }
 
+/** A system message in the layout of the window's format (formats/system-changes.ts). */
+export interface SystemChange {
+  readonly json: string;
+  /** It has settings, but no content. */
+  readonly isEmpty: boolean;
+}
+
 export interface SystemTurn extends AnyTurn {
   readonly role: 'system';
   readonly texts: string[];
@@ -148,6 +155,8 @@ export interface SystemTurn extends AnyTurn {
   readonly isDeveloper: boolean;
   /** It is not part of the system prompt, even if it opens the window. */
   readonly isNote: boolean;
+  /** In place of `texts`. */
+  readonly change?: SystemChange;
 }
 
 export interface UserTurn extends AnyTurn {
@@ -270,6 +279,8 @@ export interface ProviderFormat {
   readonly itemsOf?: (parts: readonly MessagePart[], row: MessageRow) => readonly MessagePart[];
   /** Whether a part of an answer, other than a call or a result, has no translation and returns as it is. */
   readonly isVerbatim?: (part: MessagePart) => boolean;
+  /** Null unless this system message changes tools or settings in this format's layout. */
+  readonly changeIn?: (parts: readonly StoredPart[], metadata: JsonObject) => SystemChange | null;
   /** Whether a block that no reader knows has this format's layout, wherever it stands (formats/own-blocks.ts). */
   readonly isOwnBlock?: (block: JsonObject) => boolean;
   /** Whether the parts of a message without a spelling have this format's layout. */

@@ -26,8 +26,8 @@ export interface ItemMessage {
 const MESSAGE_PART = /^(input_\w+|output_text|refusal)$/;
 /** Fields of such parts in the Agents SDK for JavaScript, which OpenAI refuses. */
 export const AGENTS_FIELDS: readonly string[] = ['image', 'file', 'providerData', 'promptCacheBreakpoint'];
-/** Types of items other than messages: ResponseInputItem of the package openai 7.79. */
-const ITEM = /^((function|custom_tool|computer|web_search|file_search|code_interpreter|image_generation|local_shell|shell|apply_patch|tool_search|clock|video_metadata|video_read)_(call|output|call_output)|mcp_(call|list_tools|approval_request|approval_response)|program(_output)?|compaction(_trigger)?|item_reference|additional_tools|configuration_update|reasoning_deadline|current_time_reminder)$/;
+/** Types of items other than messages: BetaResponseInputItem of the package openai 7.83. */
+const ITEM = /^((function|custom_tool|computer|web_search|file_search|code_interpreter|image_generation|local_shell|shell|multi_agent|apply_patch|tool_search|clock|video_metadata|video_read)_(call|output|call_output)|mcp_(call|list_tools|approval_request|approval_response)|program(_output)?|compaction(_trigger)?|agent_message|item_reference|additional_tools|configuration_update|reasoning_deadline|current_time_reminder)$/;
 
 /** Metadata field of a message in the layout of a framework: by the layout's name, what it has beside role and parts. */
 export const LAYOUT = 'fastpaca';

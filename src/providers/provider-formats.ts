@@ -11,6 +11,7 @@ import { NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './formats/openai.ts';
 import { openaiResponses } from './formats/openai-responses.ts';
+import { withChangesPlaced } from './formats/system-changes.ts';
 import { signaturesOf, type Prompts } from './signed-prompts.ts';
 import { shownRow, withFileNotes } from './result-notes.ts';
 import { sourceOf } from './spelling/passages.ts';
@@ -49,7 +50,7 @@ function arranged(format: ProviderFormat, dialect: Dialect, elements: readonly W
 function render(builder: TurnBuilder, turns: readonly Turn[], sent: Sent): Rendering {
   const { format, dialect } = builder;
   const shown = inDialect(turns, builder, sent);
-  return dialect.keepsSpelling === true ? renderSpelt(shown, builder, sent) : format.render(shown, sent, dialect);
+  return dialect.keepsSpelling === true ? renderSpelt(shown, builder, sent) : format.render(withChangesPlaced(shown), sent, dialect);
 }
 
 /** An element with the row that the window shows, and the row as it is stored. */

@@ -20,6 +20,7 @@ import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, Pro
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../messages/dialects.ts';
 import { ownPartsOf } from './formats/own-blocks.ts';
+import { isForOneTurn } from './formats/system-changes.ts';
 import { CallIds } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
@@ -30,7 +31,7 @@ import { RequestFiles, retype, type Slot } from './request-files.ts';
 import type { ShownElement } from './result-notes.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { joinPassages } from './spelling/passages.ts';
-import { innerMessage, partAt, roleOf, speakerOf } from './stored-parts.ts';
+import { innerMessage, metadataOf, partAt, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 import { isHosted, NO_STEPS, sawUiSteps, uiSteps, withoutLostItems } from './ui-steps.ts';
@@ -107,6 +108,8 @@ export class TurnBuilder {
   private readonly touched = new Set<Turn>();
   /** The current message has a part that is invalid in its place. */
   private isMended = false;
+  /** Turns of translated notes that leave with the user's next message, and the number of the answer after each. */
+  private readonly expiring = new Map<Turn, number>();
 
   constructor(format: ProviderFormat, dialect: Dialect) {
     this.format = format;
@@ -128,6 +131,7 @@ export class TurnBuilder {
     const infos = rowParts(row);
     const shown = kept === null ? null : new Set(kept);
     const speaker = speakerOf(row);
+    if (speaker === 'user' || speaker === 'tool') this.clearNotes();
     const stored = withoutLostItems(infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index, isLegacy)])), row);
     const parts = shown === null ? (this.format.itemsOf?.(stored, row) ?? stored) : stored;
     const hasSteps = parts[0]?.kind === 'step-start';
@@ -154,16 +158,37 @@ export class TurnBuilder {
     this.ownsLast = this.origins.beginMessage(seq, infos[0]) && this.ownsLast && speaker === 'assistant' && this.continuesAnswer(parts, isSameAppend);
     const isNewAnswer = speaker === 'assistant' && !this.ownsLast;
     if (isNewAnswer && this.serving.size > 0) this.abandonUnless(parts.filter(({ index }) => shown?.has(index) !== false));
-    for (const part of parts) {
+    const metadata = speaker === 'system' && !isLegacy && !message.isSpelt ? metadataOf(row) : null;
+    const change = metadata === null || this.dialect.hasTemplate === true ? null : (this.format.changeIn?.(parts, metadata) ?? null);
+    if (change !== null) this.begin({ role: 'system', texts: [], isDeveloper: false, isNote: true, change });
+    for (const part of change === null ? parts : []) {
       if (shown?.has(part.index) === false) this.skipPart(part);
       else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
+    if (metadata !== null && change === null && isForOneTurn(metadata)) this.expireTouched();
     if (this.dialect.keepsSpelling === true) this.addSource(message, element);
     if (hasSteps) this.isPlain = false;
     if (this.isPlain && seq > 0 && row.roleKind === RoleKind.user && !isSameAppend) this.markQuestion(seq);
     // Versions of earlier releases stay as they were shown. Their files leave with the next message.
     if (!isLegacy) this.fitFiles();
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
+  }
+
+  private expireTouched(): void {
+    this.isPlain = false;
+    for (const turn of this.touched) this.expiring.set(turn, this.answers + 1);
+  }
+
+  private clearNotes(): void {
+    for (const [note, turn] of this.expiring) {
+      // A note that no model has read yet is meant for this message.
+      if (turn > this.answers) continue;
+      this.expiring.delete(note);
+      const index = this.turns.lastIndexOf(note);
+      if (index === -1) this.isStale = true;
+      else this.turns.splice(index, 1);
+      this.thinking.outdate({ turn });
+    }
   }
 
   private markQuestion(seq: number): void {
@@ -487,7 +512,8 @@ export class TurnBuilder {
 
   private begin<T extends Turn>(turn: T): T {
     const last = this.turns.at(-1);
-    if (last?.role === 'assistant') last.next = turn.role;
+    // A message of the user comes before a change (formats/system-changes.ts).
+    if (last?.role === 'assistant') last.next = 'change' in turn ? 'user' : turn.role;
     if (turn.role !== 'system') this.opening.close();
     this.turns.push(turn);
     this.touched.add(turn);

@@ -179,6 +179,22 @@ export interface components {
             executed_tools?: unknown;
             /** With content: as in Chat Completions. */
             provider_specific_fields?: unknown;
+            /** As in a provider's message. Kept in metadata. */
+            type?: "message";
+            /** As in a provider's message. Kept in metadata. */
+            status?: string;
+            /** As in a provider's message. Kept in metadata. */
+            phase?: string;
+            /** As in a provider's message. Kept in metadata. */
+            agent?: Record<string, unknown>;
+            /** As in a provider's message. Kept in metadata. */
+            clear_at?: string;
+            /** As in a provider's message. Kept in metadata. */
+            output_config?: Record<string, unknown>;
+            /** As in a provider's message. Kept in metadata. */
+            providerOptions?: Record<string, unknown>;
+            /** As in a provider's message. Kept in metadata. */
+            summary?: boolean;
             metadata?: Record<string, unknown>;
             /** Replaces the estimate. */
             token_count?: number;

@@ -63,7 +63,9 @@ export const messages: Protocol = {
 
   leastTokensOf(list, request) {
     const isCompacted = list.some(({ value }) => blocksOf(value['content']).some(isCompaction));
-    return isCompacted ? 0 : openai.leastTokensOf(list, request);
+    // The model may no longer read a system message with `clear_at`.
+    const read = list.filter(({ value }) => value['clear_at'] !== 'next_user_message');
+    return isCompacted ? 0 : openai.leastTokensOf(read, request);
   },
 
   // A `thread` asks the provider to keep the history. Here the store keeps it, so remove that.

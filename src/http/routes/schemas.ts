@@ -3,7 +3,7 @@ import { EXPOSURES } from '../../config/exposure.ts';
 import { CONTENT_MEMBERS } from '../../messages/native-parts.ts';
 import { TOOL_MEMBERS } from '../../messages/native-parts.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../messages/message-limits.ts';
-import { CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import { type API_FIELDS, CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import { closed } from '../../base/validation.ts';
 import type { Consistency, Freshness } from '../../queries/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
@@ -133,6 +133,7 @@ const CHAT_TYPES = {
   ...Object.fromEntries(['name', 'refusal', 'reasoning', 'reasoning_content'].map((name) => [name, textOrNull])),
   ...Object.fromEntries(['images', 'reasoning_details', 'thinking_blocks'].map((name) => [name, listOrNull])),
 };
+const API_TYPES: Record<(typeof API_FIELDS)[number], object> = { type: { type: 'string', enum: ['message'] }, status: text, phase: text, agent: anyObject, clear_at: text, output_config: anyObject, providerOptions: anyObject, summary: flag };
 /** A message has parts or is one of Chat Completions, where the assistant and tool results need no content. */
 const PARTS_OR_CONTENT = {
   if: { required: ['parts'] },
@@ -142,6 +143,7 @@ const PARTS_OR_CONTENT = {
     anyOf: [
       withField('content', { type: ['string', 'array'], items: part }),
       withField('tool_call_id', text),
+      withField('output_config', { minProperties: 1 }),
       { properties: { role: { enum: ['assistant'] }, content: { type: 'null' } }, ...hasAny(['content', ...CHAT_MESSAGE_FIELDS]) },
     ],
   },
@@ -289,6 +291,7 @@ export const COMPONENTS: readonly Component[] = [
         parts: { type: 'array', maxItems: PARTS_MAX, items: part },
         content: { type: ['string', 'array', 'null'], items: {}, description: 'Instead of parts: a string, which becomes one text part, or a list of parts. Only the assistant and tool results may have none.' },
         ...Object.fromEntries(CHAT_MESSAGE_FIELDS.map((name) => [name, { description: 'With content: as in Chat Completions.' }])),
+        ...Object.fromEntries(Object.entries(API_TYPES).map(([name, schema]) => [name, { ...schema, description: "As in a provider's message. Kept in metadata." }])),
         metadata: anyObject,
         token_count: { ...count, maximum: TOKEN_COUNT_MAX, description: 'Replaces the estimate.' },
         id: { type: 'string', maxLength: ID_BYTES_MAX, description: "The client's own id. It names at most one current message of a context. An empty one counts as none." },

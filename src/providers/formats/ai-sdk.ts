@@ -4,12 +4,16 @@ import { OPENING, mediaNote } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from '../conversation.ts';
 import { ANTHROPIC_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { objectOf, quote, stringOf, withMembers } from '../json.ts';
+import { asObject, objectOf, quote, stringOf, withMembers } from '../json.ts';
 import type { StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 import { outcomeOf } from '../tools.ts';
 import { uiMessages } from '../ui-steps.ts';
 import { hasNewType, newBlocksIn } from './own-blocks.ts';
+import { fieldsIn, textsOfPart } from './system-changes.ts';
+
+/** Options that belong to one request. */
+const CACHE_MARKS: ReadonlySet<string> = new Set(['cacheControl', 'cache_control', 'cachePoint', 'promptCacheBreakpoint']);
 
 /** The system prompt goes to `system`. */
 export const aiSdk: ProviderFormat = {
@@ -18,7 +22,8 @@ export const aiSdk: ProviderFormat = {
     const system = turns.flatMap((turn) => (turn.role === 'system' ? turn.texts : []));
     const messages = turns.flatMap((turn) => messagesOf(turn, sent));
     // Some of the providers behind the SDK want the user first.
-    if (messages[0] !== undefined && sent.set('message') && messages[0].startsWith('{"role":"assistant"')) messages.unshift(`{"role":"user","content":${quote(OPENING)}}`);
+    const first = messages.findIndex((message) => !message.startsWith('{"role":"system"'));
+    if (first !== -1 && sent.set('message') && messages[first]?.startsWith('{"role":"assistant"')) messages.splice(first, 0, `{"role":"user","content":${quote(OPENING)}}`);
     return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
   },
   systemSeparator: '\\n\\n',
@@ -35,6 +40,13 @@ export const aiSdk: ProviderFormat = {
   acceptsPlain: () => true,
   thinkingLayout: 'parts',
   isVerbatim: (part) => (part.kind === 'custom' && isOpaque(part)) || (part.kind === 'reasoning-file' && dataOf(part) !== '' && stringOf(part.value, 'mediaType') !== ''),
+  changeIn: (parts, metadata) => {
+    const { providerOptions } = fieldsIn('ai-sdk', metadata);
+    const names = Object.values(asObject(providerOptions)).flatMap((ofProvider) => Object.keys(asObject(ofProvider)));
+    if (names.every((name) => CACHE_MARKS.has(name))) return null;
+    const content = parts.flatMap(textsOfPart).join('\n\n');
+    return { json: JSON.stringify({ role: 'system', content, providerOptions }), isEmpty: content === '' && !names.includes('toolChanges') };
+  },
   ownBlocksOf: ({ kind, value }) => {
     const output = kind === 'tool-result' || value['isModelOutput'] === true ? objectOf(value, 'output') : null;
     return output?.['type'] === 'content' ? newBlocksIn(output['value'], (block) => block['type'] === 'custom' || hasNewType(block)) : [];
@@ -46,7 +58,7 @@ export const aiSdk: ProviderFormat = {
 function messagesOf(turn: Turn, sent: Sent): string[] {
   switch (turn.role) {
     case 'system':
-      return [];
+      return turn.change === undefined ? [] : [turn.change.json];
     case 'user':
       return [`{"role":"user","content":${oneOrMany(turn.content, turn.content.map(userPart))}}`];
     case 'assistant':

@@ -1,6 +1,8 @@
 /** Anthropic's Messages API: `system` and `messages`, whose roles alternate. Pages are at platform.claude.com, types in @anthropic-ai/sdk. */
+import { hasValue } from '../../messages/chat-messages.ts';
 import { asStored, citationsOf, contentBlock, hasOtherSource, isAudioBlock, mayHaveBlocks, mediaBlock, noteSources, resultBlock } from './anthropic-blocks.ts';
 import { hasNewType, newBlocksIn } from './own-blocks.ts';
+import { changeOf, fieldsIn, isToolChange, textsOfPart } from './system-changes.ts';
 import { bedrockSeal, isAnswerOfClaude, isOpaque } from '../content.ts';
 import { OPENING, isClientCall, isSigned, mediaNote, withoutTrailingSpace } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, ProviderFormat, ReasoningContent, Rendering, Sent, Turn } from '../conversation.ts';
@@ -33,6 +35,12 @@ export const anthropic: ProviderFormat = {
   thinkingLayout: 'blocks',
   // Members of BetaContentBlock that no other provider has.
   isVerbatim: (part) => (['fallback', 'mcp_tool_listing'].includes(part.kind) ? isOpaque(part) : part.kind === 'connector_text' || (part.kind === 'container_upload' && 'file_id' in part.value)),
+  changeIn: (parts, metadata) => {
+    const { clear_at, output_config } = fieldsIn('anthropic', metadata);
+    const isOwn = (part: StoredPart): boolean => isToolChange(part) && part.native === undefined;
+    if (!parts.some(isOwn) && (clear_at ?? 'never') === 'never' && !hasValue(output_config)) return null;
+    return changeOf(parts.flatMap((part) => (isOwn(part) ? asStored(part) : textsOfPart(part).map(textBlock))), { clear_at, output_config });
+  },
   isOwnBlock: hasOtherSource,
   // Frameworks keep Claude's signatures in parts of the type `reasoning`.
   isOwnMessage: (parts) => isAnswerOfClaude(parts.filter(({ kind }) => !kind.endsWith('reasoning'))),
@@ -46,8 +54,8 @@ export const anthropic: ProviderFormat = {
 /** Writer of `system` and of `messages` whose roles alternate. Bedrock's Converse has the same outline, with other blocks. */
 export abstract class BlockWriter {
   protected readonly sent: Sent;
-  /** Blocks are JSON texts. No message is empty. */
-  protected readonly messages: { readonly role: 'user' | 'assistant'; readonly blocks: string[] }[] = [];
+  /** Blocks are JSON texts. No message is empty. A system message has its whole JSON as its only block. */
+  protected readonly messages: { readonly role: Turn['role']; readonly blocks: string[] }[] = [];
   protected abstract readonly format: ProviderFormat;
   protected abstract readonly textBlock: (text: string) => string;
 
@@ -58,12 +66,13 @@ export abstract class BlockWriter {
   render(turns: readonly Turn[]): Rendering {
     const system = turns.flatMap((turn) => (turn.role === 'system' ? turn.texts.map(this.textBlock) : []));
     for (const turn of turns) {
+      if (turn.role === 'system' && turn.change !== undefined) this.messages.push({ role: 'system', blocks: [turn.change.json] });
       if (turn.role === 'user') this.addUser(turn.content);
       if (turn.role === 'assistant') this.#addAssistant(turn);
     }
     return {
       system: system.length === 0 ? null : `[${system.join(',')}]`,
-      messages: this.messages.map(({ role, blocks }) => `{"role":"${role}","content":[${blocks.join(',')}]}`),
+      messages: this.messages.map(({ role, blocks }) => (role === 'system' ? blocks.join() : `{"role":"${role}","content":[${blocks.join(',')}]}`)),
     };
   }
 

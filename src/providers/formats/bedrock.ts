@@ -35,6 +35,7 @@ import type { JsonObject, StoredPart } from '../json.ts';
 import { nativeOf, textPart } from '../native.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
 import { BlockWriter } from './anthropic.ts';
+import { changeOf, isToolChange, textsOfPart } from './system-changes.ts';
 
 const NAME_UNITS_MAX = 64;
 /** Of 200; the rest is for the number of a repeated name. */
@@ -57,6 +58,15 @@ export const bedrock: ProviderFormat = {
     ('isOfBedrock' in media.part.value || (ownBlock(media) ?? fileBlock(media)) !== null),
   acceptsReasoning: (item) => ownBlock(item) !== null,
   thinkingLayout: 'converse',
+  changeIn: (parts) => {
+    const ownChange = (part: StoredPart) => (isToolChange(part) ? part.native : undefined);
+    if (!parts.some(ownChange)) return null;
+    const blocks = parts.flatMap((part) => {
+      const own = ownChange(part);
+      return own === undefined ? textsOfPart(part).map(textPart) : blockOf(own);
+    });
+    return changeOf(blocks);
+  },
   ownBlocksOf: (result) =>
     objectsOf(objectOf((result.native ?? result).value, 'toolResult') ?? {}, 'content').filter(
       isNewBlock,

@@ -104,7 +104,7 @@ function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly Messa
   const head = isObject(agents) ? agentsFields(agents) : openai;
   const [first] = parts;
   const content = parts.map(({ kind, value }) => {
-    if (kind === 'text' && isObject(head))
+    if ((kind === 'text' || kind === 'input_text') && isObject(head))
       return { ...value, type: 'output_text', annotations: [] };
     return isObject(agents) ? agentsFields(value) : value;
   });
@@ -221,8 +221,8 @@ class AnswerWriter {
     hasId: boolean,
   ): string | null {
     if (item.type === 'call') return this.#call(item, hasId);
-    if (item.type !== 'verbatim')
-      return message('assistant', quote(item.type === 'text' ? item.text : mediaNote(item)));
+    if (item.type === 'media') return message('assistant', quote(mediaNote(item)));
+    if (item.type === 'text') return message('assistant', quote(item.text), phaseIn(item.options));
     const { part } = item;
     const request = stringOf(part.value, 'approval_request_id');
     const isAsked = this.#sent.has(`id ${request}`);
@@ -334,8 +334,16 @@ class AnswerWriter {
   }
 }
 
-function message(role: string, content: string): string {
-  return `{"type":"message","role":"${role}","content":${content}}`;
+function message(role: string, content: string, phase = ''): string {
+  const labelled = phase === '' ? '' : `,"phase":${quote(phase)}`;
+  return `{"type":"message","role":"${role}","content":${content}${labelled}}`;
+}
+
+/** The phase of a text, from its options of the AI SDK; '' for none. */
+function phaseIn(options: string): string {
+  if (!options.includes('"phase"')) return '';
+  const { openai, azure } = asObject(JSON.parse(options));
+  return stringOf(asObject(openai ?? azure), 'phase');
 }
 
 function cameAsItem(part: StoredPart & Pick<MessagePart, 'isItem'>): boolean {

@@ -261,7 +261,7 @@ test('an answer of Messages is read with its cached input, its hidden thinking a
     usage,
   };
   assert.partialDeepStrictEqual(SUMMARY_APIS.anthropic.completionOf(answer), {
-    choices: [{ finish_reason: 'length' }],
+    choices: [{ finish_reason: 'model_context_window_exceeded' }],
     hasThinking: true,
     usage: { prompt_tokens: 7, total_tokens: 15 },
   });

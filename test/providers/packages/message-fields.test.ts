@@ -1,0 +1,146 @@
+/** Fields that a provider's message has beside its content, and changes of tools in mid-conversation. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { messages as claude } from '../../../src/gateway/protocols/messages.ts';
+import { WireMessage } from '../../../src/ingest/index.ts';
+import { PROVIDERS } from '../../../src/providers/index.ts';
+import { RULES } from '../rules/index.ts';
+import { sent } from '../simulation/store.ts';
+import { add, appended } from './appended.ts';
+
+const user = (content: string) => ({ role: 'user', content });
+const assistant = (content: string) => ({ role: 'assistant', content });
+const text = (words: string) => ({ type: 'text', text: words });
+
+describe('the phase of an answer', () => {
+  const contents = [
+    'Soon.',
+    [{ type: 'input_text', text: 'Soon.' }],
+    [{ type: 'output_text', text: 'Soon.', annotations: [] }],
+  ];
+
+  it('returns to the Responses API, and to no other', () => {
+    for (const content of contents) {
+      const said = { role: 'assistant', content, phase: 'commentary', metadata: { mine: 1 } };
+      const store = appended([user('When?'), said, user('Go on.')]);
+      const item = { phase: 'commentary', content: [{ type: 'output_text', text: 'Soon.' }] };
+      assert.partialDeepStrictEqual(sent('openai-responses', store)[1], item);
+      assert.deepEqual(sent('openai', store)[1], assistant('Soon.'));
+      assert.equal(store.log()[1]?.metadata['mine'], 1);
+    }
+  });
+
+  it('returns with the whole output item', () => {
+    const head = { type: 'message', id: 'msg_1', status: 'incomplete', phase: 'final_answer' };
+    const item = { ...head, role: 'assistant', content: contents[2] };
+    assert.deepEqual(sent('openai-responses', appended([user('When?'), item]))[1], item);
+  });
+
+  it('returns from the parts of the AI SDK', () => {
+    const providerOptions = { openai: { itemId: 'msg_1', phase: 'commentary' } };
+    const said = { role: 'assistant', content: [{ ...text('Soon.'), providerOptions }] };
+    const [, item] = sent('openai-responses', appended([user('When?'), said]));
+    assert.deepEqual(item, { type: 'message', ...assistant('Soon.'), phase: 'commentary' });
+  });
+});
+
+it('a field is refused by name where its API has none', () => {
+  for (const [name, message] of Object.entries({
+    type: { ...user('Hi'), type: 'human' },
+    phase: { ...assistant('Hi'), phase: 7 },
+    clear_at: { ...user('Hi'), clear_at: 'never' },
+    output_config: { role: 'system', output_config: 'low' },
+    providerOptions: { ...user('Hi'), providerOptions: { anthropic: {} } },
+  })) {
+    assert.throws(() => appended([message]), { fields: { path: `messages[0].${name}` } });
+  }
+  const unset = { ...user('Hi'), type: '', phase: null, output_config: {} };
+  assert.deepEqual(appended([unset]).log()[0]?.metadata, {});
+});
+
+const tool = { type: 'tool_reference', name: 'refund' };
+const CHANGES = [
+  ['bedrock', { content: [{ toolRemoval: { tool: { name: 'refund' } } }] }],
+  ['bedrock', { content: [{ text: 'New.' }, { toolAddition: { tool: { name: 'refund' } } }] }],
+  ['anthropic', { content: [text('Old.'), { type: 'tool_removal', tool }] }],
+  ['anthropic', { content: [text('Once.')], clear_at: 'next_user_message' }],
+  ['anthropic', { content: [text('Think.')], output_config: { effort: 'max' } }],
+  ['ai-sdk', { content: 'Think.', providerOptions: { anthropic: { effort: 'max' } } }],
+] as const;
+
+describe('a system message that changes tools or settings', () => {
+  const rolesOf = (messages: readonly Record<string, unknown>[]) =>
+    messages.map(({ role }) => role).join(' ');
+
+  it('returns to its own format as it came', () => {
+    for (const [provider, fields] of CHANGES) {
+      const change = { role: 'system', ...fields };
+      const store = appended([user('Hi'), change]);
+      assert.deepEqual(store.request(provider).messages[1], change);
+      add(store, assistant('Hello'), user('Bye'));
+      assert.deepEqual(store.request(provider).messages[1], change);
+      assert.equal(store.request(provider).system, undefined);
+    }
+  });
+
+  it('stands between a message of the user and an answer', () => {
+    for (const [provider, fields] of CHANGES) {
+      const store = appended([user('Hi'), assistant('Hello'), { role: 'system', ...fields }]);
+      assert.equal(rolesOf(store.request(provider).messages), 'user assistant user system');
+      add(store, user('Bye'), assistant('Bye'));
+      const { messages } = store.request(provider);
+      assert.equal(rolesOf(messages), 'user assistant user system assistant');
+      assert.match(JSON.stringify(messages[2]), /Bye/);
+    }
+  });
+
+  it('leaves a request with cache marks valid', () => {
+    const effort = ['anthropic', { output_config: { effort: 'low' } }] as const;
+    for (const [provider, fields] of [...CHANGES, effort]) {
+      const store = appended([user('Hi'), { role: 'system', ...fields }]);
+      const request = store.request(provider, { cacheTtl: '5m' });
+      assert.match(JSON.stringify(request.messages), /cache_?(?:control|point)/i);
+      if (provider === 'anthropic') RULES.anthropic(request);
+    }
+  });
+
+  it('keeps its place if it has no content', () => {
+    const change = { role: 'system', output_config: { effort: 'low' } };
+    const { messages } = appended([change, user('Hi')]).request('anthropic');
+    assert.deepEqual(messages[0], { ...change, content: [] });
+    assert.equal(rolesOf(messages), 'system user');
+  });
+
+  it('is told apart from a system prompt with a cache mark', () => {
+    const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral' } } };
+    const store = appended([{ role: 'system', content: 'Rules.', providerOptions }, user('Hi')]);
+    assert.equal(store.request('ai-sdk').system, 'Rules.');
+  });
+});
+
+it('a cleared note is not among the tokens that Claude must have read', () => {
+  const note = { role: 'system', content: 'word '.repeat(1000), clear_at: 'next_user_message' };
+  const list = [user('Hi'), note, assistant('Hello'), user('Bye')].map((each) =>
+    WireMessage.of(each),
+  );
+  assert.ok(claude.leastTokensOf(list) < 100);
+});
+
+it('a note for one turn leaves the other formats with the next message of the user', () => {
+  for (const [own, fields] of [
+    ['anthropic', { clear_at: 'next_user_message' }],
+    ['ai-sdk', { providerOptions: { anthropic: { clearAt: 'next_user_message' } } }],
+  ] as const) {
+    for (const provider of PROVIDERS) {
+      const store = appended([user('Hi'), { role: 'system', content: 'NOTE', ...fields }]);
+      const hasNote = () => store.text({ provider }).includes('NOTE');
+      assert.ok(hasNote(), provider);
+      add(store, assistant('Hello'));
+      assert.ok(hasNote(), provider);
+      add(store, user('Bye'));
+      assert.equal(hasNote(), provider === own, provider);
+      add(store, assistant('Bye'), { role: 'system', content: 'NEW', ...fields }, user('Wait'));
+      assert.match(store.text({ provider }), /NEW/);
+    }
+  }
+});
