@@ -26,7 +26,7 @@ export { hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/
 export type { Summarised } from './window/summary-ranges.ts';
 export { copyCommand } from './commands/fork-source.ts';
 export type { CopiedMessage, ForkQuery, ForkSource } from './commands/fork-source.ts';
-export { droppedUpTo, recallTurnOf } from './window/recall-turn.ts';
+export { droppedUpTo, newestMessages, recallTurnOf } from './window/recall-turn.ts';
 export type { RecallTurn } from './window/recall-turn.ts';
 export { WindowChanges } from './window/window-changes.ts';
 export type { Prompt } from './window/window-changes.ts';

@@ -103,6 +103,8 @@ export interface Turn {
    * has found it too long (`ifTooLong`), or also when it exceeds the budget (`aboveBudget`).
    */
   readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
+  /** The URL has `cache=none`, so the gateway adds no breakpoint for Claude's prompt cache. */
+  readonly refusesBreakpoint?: boolean;
   /** The call's application has `if_store_fails: "answer"`. */
   readonly answersUnstored: boolean;
   readonly isRetry: boolean;

@@ -13,6 +13,8 @@ export type CacheTtl = '5m' | '1h';
 export interface BreakpointRequest {
   readonly provider: Provider;
   readonly ttl: CacheTtl;
+  /** With `anthropic`: one breakpoint, at the end. */
+  readonly isEndOnly?: boolean;
   readonly context: string;
   /** The context's `model`, or ''. */
   readonly model: string;
@@ -27,6 +29,8 @@ export interface PlainWindow {
   containing(text: string): readonly number[];
 }
 
+type Messages = Pick<PlainWindow, 'count' | 'message'>;
+
 export interface Breakpoints {
   readonly system: string | null;
   /** The messages that change, by index. */
@@ -38,6 +42,7 @@ const REQUEST_ENDS = 2;
 /** Newest messages that are searched for a block to mark. Older ones stay unmarked. */
 const SEARCHED_MAX = 256;
 
+const SHORT_LIVED = '{"type":"ephemeral"}';
 const BREAKPOINT = '{"mode":"explicit"}';
 /** Types of Anthropic's blocks and the AI SDK's parts that take a breakpoint. */
 const CACHEABLE = /^"(text|image|file|document|search_result|container_upload|tool[_-]result)"$/;
@@ -49,11 +54,12 @@ const SDK_OPTIONS = ['cacheControl', 'cache_control'];
 
 export function breakpointsFor(
   window: PlainWindow,
-  { provider, ttl, model }: BreakpointRequest,
+  { provider, ttl, model, isEndOnly }: BreakpointRequest,
 ): Breakpoints {
-  const control = ttl === '5m' ? '{"type":"ephemeral"}' : `{"type":"ephemeral","ttl":"${ttl}"}`;
+  const control = ttl === '5m' ? SHORT_LIVED : `{"type":"ephemeral","ttl":"${ttl}"}`;
   switch (provider) {
     case 'anthropic':
+      if (isEndOnly === true) return { system: window.system, messages: endBreakpoint(window) };
       return blockBreakpoints(window, (block) => withMember(block, ['cache_control'], control));
     case 'ai-sdk':
       return aiSdkBreakpoints(window, control, model);
@@ -143,14 +149,15 @@ function hasBreakpoints(model: string): boolean {
  * than 20 blocks away. A request ends before an answer, so no block of the assistant changes.
  */
 function addAtRequestEnds(
-  window: PlainWindow,
+  window: Messages,
   addBreakpoint: (block: string) => string,
+  count = REQUEST_ENDS,
 ): Map<number, string> {
-  const changed = addAtTurnEnds(window, addBreakpoint);
+  const changed = addAtTurnEnds(window, addBreakpoint, count);
   if (changed.size > 0) return changed;
   const oldest = Math.max(0, window.count - SEARCHED_MAX);
   let isEnd = true;
-  for (let index = window.count - 1; index >= oldest && changed.size < REQUEST_ENDS; index--) {
+  for (let index = window.count - 1; index >= oldest && changed.size < count; index--) {
     const message = window.message(index);
     if (roleOf(message) === 'assistant') {
       isEnd = true;
@@ -169,6 +176,11 @@ function addAtRequestEnds(
   return changed;
 }
 
+/** One breakpoint of Anthropic's API, at the end of all that the next request will repeat. */
+export function endBreakpoint(window: Messages): Map<number, string> {
+  return addAtRequestEnds(window, (block) => withMember(block, ['cache_control'], SHORT_LIVED), 1);
+}
+
 /** The breakpoints that `addAtTurnEnds` gives the messages of Anthropic's API. */
 export function turnEndBreakpoints(
   messages: readonly string[],
@@ -183,13 +195,14 @@ export function turnEndBreakpoints(
  * those, so it marks the end of the turn before them, and the end that the last turn had marked.
  */
 function addAtTurnEnds(
-  window: Pick<PlainWindow, 'count' | 'message'>,
+  window: Messages,
   addBreakpoint: (block: string) => string,
+  count = REQUEST_ENDS,
 ): Map<number, string> {
   const changed = new Map<number, string>();
   const oldest = Math.max(0, window.count - SEARCHED_MAX);
   let isEnd = false;
-  for (let index = window.count - 1; index >= oldest && changed.size < REQUEST_ENDS; index--) {
+  for (let index = window.count - 1; index >= oldest && changed.size < count; index--) {
     const message = window.message(index);
     if (roleOf(message) !== 'assistant') {
       const isAsked =

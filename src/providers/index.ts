@@ -4,7 +4,7 @@
  * To add a provider: write its file (turns of conversation.ts in, JSON messages out; openai.ts is the shortest example)
  * and add it to the table FORMATS in provider-formats.ts. The API, its schema and the tests take the names from that table.
  */
-export { breakpointsFor, promptCacheKey, turnEndBreakpoints } from './cache-breakpoints.ts';
+export { breakpointsFor, endBreakpoint, promptCacheKey, turnEndBreakpoints } from './cache-breakpoints.ts';
 export type { CacheTtl, BreakpointRequest, Breakpoints, PlainWindow } from './cache-breakpoints.ts';
 export { asListed, isEmptyText, isItem, isShownAsJson, itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
 export type { ItemMessage } from './items.ts';

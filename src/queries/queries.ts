@@ -44,6 +44,8 @@ export interface WindowQuery extends WindowSelection, AsValue {
   readonly provider: Provider | null;
   /** Lifetime of the marks for the provider's prompt cache; absent: no marks. */
   readonly cacheTtl?: CacheTtl | undefined;
+  /** Says whether one mark is due, and adds it to Anthropic's format unless `asSpelt`. Nodes of 0.5.0 ignore it. */
+  readonly autoCache?: boolean | undefined;
   /** Adds the seqs of the questions. */
   readonly turns?: boolean;
   /** As in MessagesQuery. */

@@ -53,6 +53,8 @@ export interface WindowFields {
   readonly cut?: true;
   /** A summary or a compaction stands for all that it lacks. */
   readonly summarised?: true;
+  /** A breakpoint at its end is likely to pay (reads/cache-due.ts). */
+  readonly cache_due?: true;
   /** `text`: of its recalled passages. */
   readonly recalled?: { readonly text?: string };
   readonly segments: readonly { readonly type: 'summary' | 'live' }[];

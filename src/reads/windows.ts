@@ -5,6 +5,7 @@ import { dialectOf, NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
 import { timestamp, withItems, type CompactionsQuery, type ExplainQuery, type ReadResult, type WindowQuery, type WindowSelection, type Passages, type RecallNeed, versionConflict, toJson } from '../queries/index.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
+import { isCacheDue } from './cache-due.ts';
 import { needOf, recalledElement } from './recall-need.ts';
 
 /** The LLM window. Throws ApiError conflict, invalid_request (at_version), payload_too_large. */
@@ -20,13 +21,16 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const recall = recallIn({ rows, context: id, view, query }, header, query);
   if (recall?.needs !== undefined) return { ...NO_ANSWER, needs: recall.needs };
   const { window } = view;
-  const { provider, cacheTtl: ttl } = query;
-  const marks = provider === null || ttl === undefined ? null : { provider, ttl, context: id, model: view.settings.model };
+  const { provider } = query;
+  const isDue = query.autoCache === true && isCacheDue({ rows, context: id, view, query });
+  const isEndOnly = isDue && provider === 'anthropic' && query.asSpelt !== true;
+  const ttl = isEndOnly ? '5m' : query.cacheTtl;
+  const marks = provider === null || ttl === undefined ? null : { provider, ttl, isEndOnly, context: id, model: view.settings.model };
   const cacheKey = marks === null ? null : promptCacheKey(marks);
   const isWhole = recall === null && query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const droppedTo = query.asSpelt === true ? droppedUpTo({ rows, context: id, view, query }) : null;
   const whole = isWhole && (isPresent || hasOnlyGrown(view, header)) ? cache.window(rows, id, view, provider, marks, dialect) : null;
-  if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, droppedTo, cacheKey, dialect }), etag, notModified: false };
+  if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, droppedTo, cacheKey, isDue, dialect }), etag, notModified: false };
   const projection = withPassages(projectView(rows, id, view, query), recall);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
@@ -36,7 +40,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
   const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
-  const content = contentOf(view, query, { ...text, ...projection, droppedTo, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
+  const content = contentOf(view, query, { ...text, ...projection, droppedTo, cacheKey, isDue, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
   if (isPresent) cache.keepAnswer(id, { ...content, etag });
   return { ...content, etag, notModified: false };
 }
@@ -78,7 +82,7 @@ function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
   return query.uiSteps === true && dialect.hasTemplate !== true ? { ...dialect, keepsUiSteps: true } : dialect;
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly droppedTo: number | null; readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly droppedTo: number | null; readonly cacheKey: string | null; readonly isDue: boolean; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
 
 function contentOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Pick<ReadResult, 'body' | 'fields'> {
   const used = usedTokens(shown.countedTokens, settings);
@@ -102,6 +106,7 @@ function contentOf({ version, window, settings }: WindowView, query: WindowQuery
     ...(query.asSpelt === true && (droppedTo !== null || shown.truncated) && { cut: true as const }),
     ...(isSummarised && { summarised: true as const }),
     ...(changed && { changed }),
+    ...(shown.isDue && { cache_due: true as const }),
     prompt_cache_key: shown.cacheKey ?? undefined,
     overhead_tokens: shown.overheadTokens ?? undefined,
   };
@@ -169,7 +174,7 @@ function scopeOf(id: string, { restored }: ContextHeader): string {
 function etagOf(scope: string, view: WindowView, query: WindowQuery, dialect: Dialect): string {
   const stored = query.asItems === true ? '-items' : '';
   const shape = query.provider === null ? stored : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.keepsSpelling === true ? '-spelt' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
-  const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
+  const marks = query.autoCache === true ? '-auto' : query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
   return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${query.asValue === true ? '-value' : ''}${shape}${marks}"`;
 }
 

@@ -10,7 +10,7 @@ export type { ExportQuery } from './export.ts';
 export { SUMMARY_BODY, type Summaries } from './summaries.ts';
 export type { ContextInfo, OpenDraft, WindowFields } from '../queries/index.ts';
 export type { Reading, StoredMessage, WindowFormat, WindowParts } from './typed-reads.ts';
-export { assertCompatible, cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
+export { assertCompatible, cacheQueryOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';
 export type { Thaws } from './thaws.ts';
 export { appNameIn, labelledApp, withAppSettings } from './app-settings.ts';

@@ -43,6 +43,8 @@ interface WindowChoice {
   readonly budgetTokens: number | null;
   /** Null: the present one. */
   readonly atVersion: number | null;
+  /** Asks for `cache_due`. */
+  readonly autoCache?: boolean | undefined;
 }
 
 export interface Reading {
@@ -119,10 +121,10 @@ export class TypedReads {
   /** The window with its messages as they were spelt. */
   async windowParts(
     id: string,
-    { format, budgetTokens, atVersion }: WindowChoice,
+    { format, budgetTokens, atVersion, autoCache }: WindowChoice,
     { freshness, client, windows = this.#reads }: Reading,
   ): Promise<WindowParts> {
-    const present = { full: false, ifVersion: null, atVersion, ifNoneMatch: null };
+    const present = { full: false, ifVersion: null, atVersion, ifNoneMatch: null, autoCache };
     const query = { provider: format, budgetTokens, asSpelt: true, asValue: true, ...present };
     const answer = await windows.read(id, { verb: 'window', query }, freshness, client);
     const body = await bytesOf(this.#attachments.render(id, answer, 'inline'));

@@ -1,7 +1,8 @@
 /** The window that a write asks for with its answer, which saves the read after every question. */
 import { DIALECTS } from '../messages/dialects.ts';
 import { closed, invalid, validate, type ValueOf } from '../base/validation.ts';
-import { PROVIDERS, type CacheTtl } from '../providers/index.ts';
+import { PROVIDERS } from '../providers/index.ts';
+import type { WindowQuery } from '../queries/index.ts';
 
 /** Parameters that a window takes both in a query and in the body of a write. */
 export const WINDOW_OPTIONS = {
@@ -22,8 +23,9 @@ export const WINDOW_OPTIONS = {
   },
   cache: {
     type: 'string',
-    enum: ['5m', '1h', 'off'],
-    description: "With for: adds marks for the provider's prompt cache; absent: off.",
+    enum: ['auto', '5m', '1h', 'none', 'off'],
+    description:
+      "Marks for the provider's prompt cache. `5m` and `1h` need for. `off` means `none`. Absent: `auto` with for=anthropic, else `none`.",
   },
   budget_tokens: {
     type: 'integer',
@@ -78,7 +80,7 @@ type Options = { readonly [Name in keyof WindowRequest]?: WindowRequest[Name] | 
 /** Throws ApiError invalid_request for an option that needs another `for`. `at` begins its path. */
 export function assertCompatible(options: Options, at = ''): void {
   const needsFor = `requires for: pass one of ${PROVIDERS.join(', ')}.`;
-  if (options.for == null && cacheTtlOf(options) !== undefined)
+  if (options.for == null && cacheQueryOf(options).cacheTtl !== undefined)
     throw invalid(`${at}cache`, `${at}cache=${options.cache} ${needsFor}`);
   if (options.for == null && options.dialect != null)
     throw invalid(`${at}dialect`, `${at}dialect ${needsFor}`);
@@ -86,7 +88,9 @@ export function assertCompatible(options: Options, at = ''): void {
     throw invalid(`${at}ui_steps`, `${at}ui_steps requires for=ai-sdk.`);
 }
 
-/** Undefined if no marks are wanted. */
-export function cacheTtlOf({ cache }: Options): CacheTtl | undefined {
-  return cache == null || cache === 'off' ? undefined : cache;
+/** The members of a window's query that ask for cache marks. */
+export function cacheQueryOf(options: Options): Pick<WindowQuery, 'cacheTtl' | 'autoCache'> {
+  const cache = options.cache ?? (options.for === 'anthropic' ? 'auto' : 'none');
+  if (cache === 'auto') return { autoCache: true };
+  return cache === '5m' || cache === '1h' ? { cacheTtl: cache } : {};
 }

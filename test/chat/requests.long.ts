@@ -20,7 +20,11 @@ const cluster = await startCluster(1);
 const client = createClient({ baseUrl: cluster.node(0).url });
 
 /** Answers a question, and returns the request that @ai-sdk/anthropic made. */
-async function ask(id: string, text: string): Promise<Request> {
+async function ask(
+  id: string,
+  text: string,
+  options: Partial<AnswerOptions> = { cache: '5m' },
+): Promise<Request> {
   const requests: Request[] = [];
   const fetch: typeof globalThis.fetch = async (_, init) => {
     requests.push(JSON.parse(String(init?.body)));
@@ -31,7 +35,7 @@ async function ask(id: string, text: string): Promise<Request> {
     id,
     message: { id: text, role: 'user', parts: [{ type: 'text', text }] },
     model: createAnthropic({ apiKey: 'none', fetch })('claude-sonnet-4-5'),
-    cache: '5m',
+    ...options,
   });
   assert.match(await response.text(), /Fine\./);
   return requests[0] ?? assert.fail('no request');
@@ -60,6 +64,37 @@ test('a system note follows the cached request', async () => {
   const note = '<system-reminder>\nNew date\n</system-reminder>';
   assert.deepEqual(blocksOf(await read('note')), [...start, `${note}*`]);
   assert.deepEqual(blocksOf(await ask('note', 'Two')), [...start, note, 'Two*']);
+});
+
+test('by default Claude gets one mark at the end, unless the program has one', async () => {
+  const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral' } } };
+  const marks = async (text: string, options = {}) =>
+    blocksOf(await ask('auto', text, options)).filter((block) => block.endsWith('*'));
+  assert.deepEqual(await marks('One'), []);
+  assert.deepEqual(await marks('Two'), ['Two*']);
+  assert.deepEqual(await marks('Three', { cache: 'none' }), []);
+  assert.deepEqual(await marks('Four', { providerOptions }), []);
+  const instructions = { role: 'system', content: 'Rules', providerOptions };
+  assert.deepEqual(await marks('Five', { instructions }), ['Rules*']);
+  assert.deepEqual(await marks('Six', { prepareStep: () => ({ instructions }) }), ['Rules*']);
+  const tools = { customer: { ...TOOLS['customer'], providerOptions } };
+  assert.deepEqual(await marks('Seven', { tools }), []);
+});
+
+test('the default mark moves with the steps of a tool loop, and only Claude gets it', async () => {
+  for (const [modelId, expected] of [
+    ['claude-sonnet-4-5', [[], [2], [4]]],
+    ['gpt-6', [[], [], []]],
+  ] as const) {
+    const steps = [calls('customer'), calls('customer'), says('Done')];
+    const model = Object.assign(scripted(...steps.map((each) => [...each])), { modelId });
+    const request = { id: modelId, message: question('q1'), tools: TOOLS, model };
+    await (await createChatStore(client).answer({ ...request, stopWhen: () => false })).text();
+    const marked = model.doStreamCalls.map(({ prompt }) =>
+      prompt.flatMap((message, i) => (JSON.stringify(message).includes('cacheControl') ? i : [])),
+    );
+    assert.deepEqual(marked, expected);
+  }
 });
 
 const serverWith = (budget: number) => () =>

@@ -16,9 +16,9 @@ const read = (id: string, query: string, etag = '"none"'): Promise<Response> =>
   fetch(`${url}/v1/contexts/${id}/context?${query}`, { headers: { 'if-none-match': etag } });
 const textOf = async (id: string, query: string) => (await read(id, query)).text();
 
-test('each lifetime has its own ETag, and off is the default', async () => {
+test('each lifetime has its own ETag', async () => {
   await client.context('tags').append(user('Hi'));
-  const queries = ['off', '5m', '1h'].map((cache) => `for=anthropic&cache=${cache}`);
+  const queries = ['none', 'auto', '5m', '1h'].map((cache) => `for=anthropic&cache=${cache}`);
   for (const query of queries) {
     const etag = (await read('tags', query)).headers.get('etag') ?? '';
     for (const other of queries)

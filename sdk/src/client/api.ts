@@ -266,6 +266,8 @@ export interface components {
                 /** Why they did not. */
                 meaning_reason?: string;
             };
+            /** With cache=auto: present if a mark for Claude's prompt cache is likely to pay. */
+            cache_due?: boolean;
             /** With turns=true: seqs of the questions, which begin turns. */
             turns?: number[];
         } & Record<string, unknown>;
@@ -608,8 +610,8 @@ export interface components {
                 dialect?: "none" | "gemini" | "deepseek" | "kimi" | "gpt-oss" | "qwen" | "mistral" | "gemma" | "llama" | "open" | "strict";
                 /** With for=ai-sdk: steps of stored UI messages stay UI messages. */
                 ui_steps?: boolean;
-                /** With for: adds marks for the provider's prompt cache; absent: off. */
-                cache?: "5m" | "1h" | "off";
+                /** Marks for the provider's prompt cache. `5m` and `1h` need for. `off` means `none`. Absent: `auto` with for=anthropic, else `none`. */
+                cache?: "auto" | "5m" | "1h" | "none" | "off";
                 /** Replaces token_budget for this answer. */
                 budget_tokens?: number;
                 /** The whole stored window, regardless of the budget. */

@@ -90,6 +90,8 @@ export interface ProviderWindow extends Omit<Window, 'messages'> {
   readonly version: number;
   readonly messages: any[];
   readonly system?: any;
+  /** With `cache: 'auto'`: a mark for Claude's prompt cache is likely to pay. */
+  readonly cache_due?: boolean;
   /** With `cache`, for OpenAI's parameter of this name. */
   readonly prompt_cache_key?: string;
   readonly overhead_tokens: number;

@@ -73,15 +73,19 @@ export function droppedUpTo({ rows, context, view }: WindowRead): number | null 
   return window.reduced === undefined ? null : 0;
 }
 
-export function newestQuestion({ rows, context, view }: WindowRead): Question | null {
+export function newestQuestion(read: WindowRead): Question | null {
+  return newestMessages(read).find(({ row }) => isQuestion(row)) ?? null;
+}
+
+/** The log's messages in the stored window, the newest first. */
+export function* newestMessages({ rows, context, view }: WindowRead) {
   const ranges = logRanges(view.window, view.lastSeq);
   for (let i = ranges.length - 2; i >= 0; i -= 2) {
     for (let seq = (ranges[i + 1] ?? 0) - 1; seq >= (ranges[i] ?? 0); seq--) {
       const row = messageAt(rows, context, seq, view.version);
-      if (row !== null && isQuestion(row)) return { seq, row };
+      if (row !== null) yield { seq, row };
     }
   }
-  return null;
 }
 
 /** The window after the append that stored the question, under the present budget and policy. */

@@ -61,9 +61,13 @@ export interface Recipe {
   readonly count: number;
   /**
    * The window that the prompt was built from. Absent if the model got the whole request. A null
-   * `budget` means the context's own budget.
+   * `budget` means the context's own budget. With `autoCache`, the gateway has added a breakpoint.
    */
-  readonly window?: { readonly version: number; readonly budget: number | null };
+  readonly window?: {
+    readonly version: number;
+    readonly budget: number | null;
+    readonly autoCache?: true;
+  };
   /** Present if the model got the request's own messages, cut down to match the window. */
   readonly cut?: CutRules;
   readonly freshCount?: number | undefined;

@@ -109,9 +109,9 @@ export class StoredConversation {
   window(
     format: WindowFormat,
     budgetTokens: number | null = null,
-    atVersion: number | null = null,
+    options: { readonly atVersion?: number | null; readonly autoCache?: boolean | undefined } = {},
   ): Promise<Window> {
-    const query = { format, budgetTokens, atVersion };
+    const query = { format, budgetTokens, atVersion: null, ...options };
     return this.#reads.windowParts(this.context, query, {
       ...this.#reading,
       windows: this.#windows,

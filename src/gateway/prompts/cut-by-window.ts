@@ -108,7 +108,9 @@ export async function storedSummary(
   protocol: Protocol,
   version: number,
 ): Promise<StoredSummary | undefined> {
-  const { messages } = await conversation.window(protocol.format, WHOLE_BUDGET, version);
+  const { messages } = await conversation.window(protocol.format, WHOLE_BUDGET, {
+    atVersion: version,
+  });
   const shown = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
   const content = shown.find(isSummary)?.parts[0]?.['text'];
   if (content === undefined) return undefined;

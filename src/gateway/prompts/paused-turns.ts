@@ -88,7 +88,8 @@ export async function pausedPrompt(
   const body = { fields: resuming.fields, messages: resuming.messages.slice(0, count) };
   const read = async () => {
     if (place === undefined) return { fields: {}, messages: body.messages, isCut: false };
-    const window = await conversation.window(protocol.format, place.budget, place.version);
+    const { budget, version: atVersion, autoCache } = place;
+    const window = await conversation.window(protocol.format, budget, { atVersion, autoCache });
     if (cut === undefined) {
       const shown =
         unstoredPrompt && withRequestsPrompt(window, { protocol, body }, unstoredPrompt);

@@ -26,7 +26,7 @@ export async function prependWindow(
   const { budget } = await settingsFor(turn, info, sizes);
   const ownTokens = body.messageBytes / CHARS_PER_TOKEN;
   const room = Math.max(1, Math.floor(budget - ownTokens));
-  const window = await conversation.window(protocol.format, room, atVersion);
+  const window = await conversation.window(protocol.format, room, { atVersion });
   const { fields, messages } = protocol.afterWindow?.(body, window) ?? body;
   body.replace({ fields, messages, isCut: window.fields.cut });
 }

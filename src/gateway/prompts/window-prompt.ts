@@ -56,11 +56,14 @@ export class WindowPrompt extends Prompt {
 
   /** The window for `budget`, or for the context's own budget if that is null. */
   async #read(budget: number | null): Promise<Window> {
-    const { conversation, unstoredPrompt } = this.turn;
+    const { conversation, unstoredPrompt, hasHistory } = this.turn;
     const { format } = this.call.protocol;
-    if (unstoredPrompt === undefined) return conversation.window(format, budget);
+    // A program that keeps its own history decides what is cached.
+    const autoCache = format === 'anthropic' && !hasHistory && this.call.refusesBreakpoint !== true;
+    const read = (tokens: number | null) => conversation.window(format, tokens, { autoCache });
+    if (unstoredPrompt === undefined) return read(budget);
     const room = Math.max(1, (budget ?? this.turn.budget) - unstoredPrompt.tokens);
-    return withRequestsPrompt(await conversation.window(format, room), this.call, unstoredPrompt);
+    return withRequestsPrompt(await read(room), this.call, unstoredPrompt);
   }
 
   /**
@@ -91,8 +94,8 @@ export class WindowPrompt extends Prompt {
     const { protocol, body } = this.call;
     const { fields, messages } = protocol.withWindow(body, window);
     body.replace({ fields, messages: this.withFreshThinking(messages), isCut: window.fields.cut });
-    const { version, token_budget: budget } = window.fields;
-    this.source = { window: { version, budget } };
+    const { version, token_budget: budget, cache_due: autoCache } = window.fields;
+    this.source = { window: { version, budget, ...(autoCache && { autoCache }) } };
     this.#fields = window.fields;
     const kept = window.messages.length;
     this.record = {

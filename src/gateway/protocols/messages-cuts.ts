@@ -5,7 +5,7 @@ import { hasValue } from '../../messages/chat-messages.ts';
 import { RECALLED_OPENING } from '../../messages/quoted-text.ts';
 import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
 import { isReasoning } from '../../contexts/index.ts';
-import { OPENING, turnEndBreakpoints } from '../../providers/index.ts';
+import { endBreakpoint, OPENING, turnEndBreakpoints } from '../../providers/index.ts';
 import { CACHE_CONTROL, breakpointHolders, withValidBreakpoints } from './cache-breakpoints.ts';
 import type { Choice, Window } from './protocol.ts';
 
@@ -124,6 +124,16 @@ export function validWindow(given: Window, request: RequestParts): Window {
   if (!window.fields.recalled?.text) return fromCompaction(window);
   const messages = withTurnEnds(window.messages, breakpoint ?? request.fields[CACHE_CONTROL]);
   return fromCompaction({ ...window, messages });
+}
+
+/** Adds a cache breakpoint at the end of `list`, unless it or the request has one anywhere. */
+export function withEndBreakpoint(list: MessageList, request: RequestParts): MessageList {
+  const hasOwn = (message: WireMessage) =>
+    message.json.includes(`${CACHE_CONTROL}"`) && breakpointHolders(message.value).length > 0;
+  if (breakpointHolders(request.fields).length > 0) return list;
+  if (request.messages.some(hasOwn) || list.some(hasOwn)) return list;
+  const [end] = endBreakpoint({ count: list.length, message: (i) => String(list[i]?.json) });
+  return end === undefined ? list : list.with(end[0], new WireMessage(Buffer.from(end[1])));
 }
 
 function newestBreakpoint({ messages }: RequestParts): unknown {

@@ -12,6 +12,7 @@ import {
   isCompaction,
   validCut,
   validWindow,
+  withEndBreakpoint,
   withNotesPlaced,
   withFreshThinking,
 } from './messages-cuts.ts';
@@ -76,7 +77,9 @@ export const messages: Protocol = {
     const fields = system === null ? {} : { system };
     const changed = { fields: { ...request.fields, ...fields }, messages: request.messages };
     const shown = windowMessages(validWindow(window, request), changed, messageOf);
-    return { fields, messages: withNotesPlaced(shown) };
+    const placed = withNotesPlaced(shown);
+    const isDue = window.fields.cache_due === true;
+    return { fields, messages: isDue ? withEndBreakpoint(placed, request) : placed };
   },
   validCut,
   withFreshThinking,

@@ -14,6 +14,7 @@ import { assertRight, prefixToCreate } from '../hooks/rights.ts';
 import { parseText, type ApiRouteDeps } from '../operation.ts';
 import { answersUnstored, appNameOf, appOf, ownerOf, type Sent } from './app-user-and-session.ts';
 import { idempotencyKey } from './message-routes.ts';
+import { refusesBreakpoint } from './passed-path-and-headers.ts';
 
 export const HEADERS = {
   'Fastpaca-Budget': {
@@ -81,6 +82,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     previous,
     mode: conversation === null && previous === null ? sentMode : 'new',
     isAside: isUnkept || isAside,
+    refusesBreakpoint: refusesBreakpoint(request),
     answersUnstored: answersUnstored(request, deps),
     isRetry: key !== null || isDeclaredRetry(request, conversation),
     idempotencyKey: key,

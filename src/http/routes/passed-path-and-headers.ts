@@ -50,6 +50,8 @@ const CREDENTIALS = [
 ];
 /** If the operator lists it, the node fills it in. LiteLLM reads it before the body's user. */
 const END_USER = 'x-litellm-end-user-id';
+/** The gateway's own parameter, which the upstream does not get. */
+const NO_CACHE = 'cache=none';
 /** A segment of dots, or a character that a server may take for a separator or decode again. */
 const LEAVES_MODELS = /(?:^|\/)[. ]+(?:\/|$)|[%\\?#;\p{Cc}]/u;
 
@@ -85,9 +87,13 @@ export function passedParts(
   }
   const query = parametersOf(request.url).filter((parameter) => {
     const text = unescape(parameter);
-    return !/^access_token(?:=|$)/.test(text) && isHarmless(text);
+    return text !== NO_CACHE && !/^access_token(?:=|$)/.test(text) && isHarmless(text);
   });
   return { headers, query };
+}
+
+export function refusesBreakpoint({ url }: FastifyRequest): boolean {
+  return parametersOf(url).includes(NO_CACHE);
 }
 
 function asHeaderValue(text: string): string {

@@ -171,6 +171,7 @@ const windowRest = {
   prefix_hash: { ...text, description: 'SHA-256 of everything before the newest message. Without `for`, that includes metadata.' },
   stable_since_version: count,
 } as const;
+const cacheDue = { ...flag, description: "With cache=auto: present if a mark for Claude's prompt cache is likely to pay." } as const;
 const dialect = { ...text, description: 'The dialect that was applied; absent: none.' } as const;
 const sum = closed({ messages: count, tokens: count });
 const SHRUNK_BY = ['mask', 'max_result_tokens', 'budget'] as const;
@@ -330,22 +331,22 @@ export const COMPONENTS: readonly Component[] = [
     additionalProperties: true,
     examples: [EXAMPLE_STORED],
   },
-  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { recalled, turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
+  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { recalled, cache_due: cacheDue, turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
   {
     $id: 'ProviderWindow',
-    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, recalled, dialect, ui_steps: { type: 'boolean', description: 'Present if ui_steps was applied.' }, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
+    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, recalled, dialect, ui_steps: { type: 'boolean', description: 'Present if ui_steps was applied.' }, cache_due: cacheDue, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=…: as Window, with messages in the provider's request shape.",
   },
   {
     $id: 'ResponsesWindow',
-    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, recalled, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
+    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, recalled, dialect, cache_due: cacheDue, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=openai-responses: as Window, with items of OpenAI's Responses API.",
   },
   {
     $id: 'GeminiWindow',
-    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, recalled, dialect, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
+    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, recalled, dialect, cache_due: cacheDue, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=gemini: as Window, with Gemini's contents.",
   },

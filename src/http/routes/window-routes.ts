@@ -2,7 +2,7 @@
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } from '../../ingest/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { assertCompatible, cacheTtlOf, SUMMARY_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
+import { assertCompatible, cacheQueryOf, SUMMARY_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
 import { readReport, USAGE_BODY } from '../../prices/index.ts';
 import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
@@ -39,7 +39,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     const { id } = request.params;
     const { for: provider, dialect, budget_tokens: budgetTokens, full, if_version: ifVersion, at_version: atVersion, config_revision: revision, turns, explain, from_seq: fromSeq, fold, parts, limit, attachments } = request.query;
     const consistency = freshnessOf(request.query);
-    const cacheTtl = cacheTtlOf(request.query);
+    const cache = cacheQueryOf(request.query);
     assertCompatible(request.query);
     const selection = { ...(dialect === null ? {} : { dialect }), ...(request.query.ui_steps ? { uiSteps: true } : {}), budgetTokens, full, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
     // An answer that ignored a parameter would be mistaken for the requested one.
@@ -48,7 +48,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     if (turns && (explain || provider !== null)) throw invalid('turns', 'turns names stored messages: leave out for and explain.');
     if (parts === 'items' && (explain || provider !== null)) throw invalid('parts', 'parts=items converts stored messages: leave out for and explain.');
     if (explain) {
-      if (cacheTtl !== undefined) throw invalid('cache', 'explain=true returns no messages to mark: leave out cache.');
+      if (cache.cacheTtl !== undefined) throw invalid('cache', 'explain=true returns no messages to mark: leave out cache.');
       if (fold && (fromSeq !== null || limit !== null)) throw invalid('fold', 'fold=true explains the whole log: leave out from_seq and limit.');
       const query = { ...selection, fromSeq: fromSeq ?? 1, limit: pageSize(limit), fold, ...(provider === null ? {} : { provider }) };
       return sender.sendRead(reply, await answers.hold(request, reply, (client) => windows.read(id, { verb: 'explain', query }, consistency, client)));
@@ -56,7 +56,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     if (fold) throw invalid('fold', 'fold requires explain=true.');
     if (fromSeq !== null) throw invalid('from_seq', 'from_seq requires explain=true; a window has no pages.');
     if (limit !== null) throw invalid('limit', 'limit requires explain=true; a window has no pages.');
-    const query = { ...selection, provider, cacheTtl, ...(turns ? { turns } : {}), asItems: parts === 'items', ifNoneMatch: request.headers['if-none-match'] ?? null };
+    const query = { ...selection, provider, ...cache, ...(turns ? { turns } : {}), asItems: parts === 'items', ifNoneMatch: request.headers['if-none-match'] ?? null };
     const answer = await answers.hold(request, reply, (client) => windows.read(id, { verb: 'window', query }, consistency, client));
     // Caches may keep the window but must revalidate it.
     reply.header('etag', answer.etag).header('cache-control', 'private, no-cache');

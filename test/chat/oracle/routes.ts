@@ -79,6 +79,7 @@ export function answerRoute(id: string, server: () => AnsweringChatStore): Route
     post: ({ messages, trigger, messageId, seen }, call) =>
       server().answer({
         ...call,
+        cache: 'none',
         id,
         messages,
         trigger,

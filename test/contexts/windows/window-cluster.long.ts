@@ -148,7 +148,7 @@ describe('windows on three nodes', () => {
       const role = n % 2 === 0 ? 'user' : 'assistant';
       await done('chat/messages', 'POST', { message: { role, parts: [{ type: 'text', text: `line ${n}` }] } });
       for (const provider of PROVIDER_SHAPES) {
-        const { text } = await done(`chat/context?for=${provider}`);
+        const { text } = await done(`chat/context?for=${provider}&cache=none`);
         const { messages, prefix_hash, overhead_tokens }: Window & { overhead_tokens: number } = JSON.parse(text);
         const rendered = messages.map((message) => JSON.stringify(message));
         assert.ok(text.includes(`"messages":[${rendered.join(',')}]`), 'the members are written as JSON.stringify would');

@@ -176,7 +176,9 @@ test('a streamed answer of every kind of block is stored, billed, replayed and s
     novel: 3,
   };
   model.next.push(sayHello);
-  await claude.messages.create({ ...REQUEST, messages: [next] } as never);
+  await claude.messages.create({ ...REQUEST, messages: [next] } as never, {
+    query: { cache: 'none' },
+  });
   assert.deepEqual(got()['messages'], [...HI.messages, assistant(...content), next]);
 });
 

@@ -91,7 +91,7 @@ class AsyncContext:
         *,
         for_: Provider | None = None,
         dialect: str | None = None,
-        cache: Literal["5m", "1h", "off"] | None = None,
+        cache: Literal["auto", "5m", "1h", "none", "off"] | None = None,
         budget_tokens: int | None = None,
         full: bool | None = None,
         if_version: int | None = None,

@@ -99,6 +99,8 @@ class Window(TypedDict):
     """Instead of ``messages``, with ``for_="openai-responses"``."""
     instructions: NotRequired[str]
     """System text that opens the window, with ``for_="openai-responses"``."""
+    cache_due: NotRequired[bool]
+    """With ``cache="auto"``: a mark for Claude's prompt cache is likely to pay."""
     prompt_cache_key: NotRequired[str]
     """With ``cache``, for OpenAI's parameter of this name."""
     overhead_tokens: NotRequired[int]

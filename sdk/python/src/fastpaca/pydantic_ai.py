@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
 from copy import copy
 from dataclasses import replace
-from typing import Any
+from typing import Any, Literal
 
 import anyio
 from pydantic_ai import AgentRunResult, RunContext, UserError, UserPromptNode
@@ -15,6 +15,7 @@ from pydantic_ai.capabilities import AbstractCapability, AgentNode, CapabilityOr
 from pydantic_ai.messages import ModelMessage, ModelRequest, UserPromptPart, repair_messages
 from pydantic_ai.models import ModelRequestContext
 
+from ._adapters.pydantic_cache import add_breakpoint
 from ._adapters.pydantic_messages import (
     decode,
     decode_for_run,
@@ -46,7 +47,8 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
     ``context`` is a ``client.context(…)``, or an id for ``client``, by default that of
     ``FASTPACA_URL``. ``settings`` apply when the context is created. ``history``: the model gets
     the ``"window"`` that fits the token budget, or ``"all"`` messages. With ``report_usage``, each
-    model call is added to the costs of the context.
+    model call is added to the costs of the context. ``cache="auto"`` adds one mark for Claude's prompt
+    cache if calls follow closely and you have set none.
     """
 
     def __init__(
@@ -57,8 +59,13 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
         settings: Mapping[str, Any] | None = None,
         history: History = "window",
         report_usage: bool = True,
+        cache: Literal["auto", "none"] = "auto",
     ) -> None:
         super().__init__()
+        if cache not in ("auto", "none"):
+            raise ValueError(f'cache is {cache!r}. Pass "auto" or "none", and set a lifetime in model_settings.')
+        self._cache = cache
+        self._is_cache_due = False
         self._reports_usage = report_usage
         self._history = checked_history(history)
         self._context = async_context(context, client, settings)
@@ -101,7 +108,7 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
             )
         turn = last_requests(ctx.messages)
         self._question_id = await begin_turn(self._context, turn)
-        self._passages = None
+        self._passages, self._is_cache_due = None, False
         stored: list[ModelMessage] = []
         with ignore("context_not_found"):
             stored = await self._load(None)
@@ -143,6 +150,9 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
             if not window or not isinstance(window[-1], ModelRequest):
                 window.append(messages[-1])
             messages = window
+        elif version is not None and self._cache == "auto":
+            least = await self._context.window(cache="auto", at_version=version, budget_tokens=1, attachments="links")
+            self._is_cache_due = least.get("cache_due", False)
         self._remember(messages)
         self._request = copy(messages[-1])
         return messages
@@ -167,6 +177,8 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
             self._billed, self._is_window = self._context if self._reports_usage else None, is_window
         if self._passages is not None:
             request_context.messages = with_passages(request_context.messages, self._passages)
+        if self._is_cache_due:
+            add_breakpoint(request_context, self._passages)
         return request_context
 
     async def _save(self, messages: list[ModelMessage], *, is_last: bool = False) -> int | None:
@@ -207,7 +219,8 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
         """At the ``version`` of its own append, a run's window ends with its own request."""
         if self._history == "all":
             return decode_for_run(await read_log(self._context))
-        window = await self._context.window(at_version=version)
+        window = await self._context.window(at_version=version, cache=self._cache)
+        self._is_cache_due = window.get("cache_due", False)
         self._window_version = window["version"]
         stored = [message for message in window["messages"] if not is_recalled(message)]
         recalled = next(filter(is_recalled, window["messages"]), None)

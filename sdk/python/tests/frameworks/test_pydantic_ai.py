@@ -14,6 +14,7 @@ from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, ModelHTTPErr
 from pydantic_ai.capabilities import Hooks, ProcessHistory
 from pydantic_ai.exceptions import FallbackExceptionGroup, ModelRetry, RetryModelRequest, SkipModelRequest
 from pydantic_ai.messages import (
+    CachePoint,
     FilePart,
     InstructionPart,
     ModelRequest,
@@ -189,6 +190,40 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         await self.context.update(budget=200)
         self.assertEqual((await self.ask(agent, None)).output, "Your name is Ada.", self.model.last)
         self.assertNotIn("signature", self.model.last)
+
+    def marks(self) -> list[list[str]]:
+        """For each request, the texts or types of its marked blocks."""
+        contents = [[message["content"] for message in request["messages"]] for request in self.model.requests]
+        return [
+            [block.get("text", block["type"]) for blocks in each for block in blocks if "cache_control" in block]
+            for each in contents
+        ]
+
+    async def test_claude_gets_one_cache_mark_at_the_end_once_calls_follow_closely(self) -> None:
+        for history in ("window", "all"):
+            self.history = FastpacaHistory(self.client.context(self.id() + history), history=history)
+            self.model.requests.clear()
+            for question in ("Hi", "Weather?"):
+                await self.ask(self.agent(), question)
+            self.assertEqual(self.marks(), [[], ["Weather?"], ["tool_result"]])
+            self.assertEqual(self.model.last.count("cache_control"), 1)
+
+    async def test_no_cache_mark_after_a_pause_beside_the_programs_own_or_with_none(self) -> None:
+        old = {"inserted_at": "2026-01-01T00:00:00Z"}
+        await self.context.append([{"role": role, "content": "Hi", **old} for role in ("user", "assistant")])
+        await self.ask(self.agent(), "After a pause")
+        await self.ask(self.agent(model_settings={"anthropic_cache": True}), "With a setting")
+        await self.ask(self.agent(model_settings={"cache": False}), "Turned off")
+        await self.agent().run("None", capabilities=[FastpacaHistory(self.context, cache="none")])
+        await self.ask(self.agent(), ["Own", CachePoint(), "mark"])
+        self.assertEqual(self.marks(), [[], [], [], [], ["Own"]])
+
+    async def test_the_cache_mark_stands_before_recalled_passages(self) -> None:
+        await self.context.update(budget=400, policy={"strategy": "last_n", "config": {"recall_tokens": 100}})
+        for question in ("My bicycle is green", "word " * 400, "Next", "Which bicycle?"):
+            await self.ask(self.agent(), question)
+        self.assertIn("green", self.model.last)
+        self.assertEqual(self.marks()[-1], ["Next"])
 
     async def test_history_all_ignores_the_budget(self) -> None:
         self.history = FastpacaHistory(self.client.context(self.id(), budget=5), history="all")

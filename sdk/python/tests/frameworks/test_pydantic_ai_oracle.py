@@ -8,6 +8,7 @@ import random
 import unittest
 import uuid
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 from unittest.mock import patch
 
@@ -253,7 +254,8 @@ class OracleTest(unittest.IsolatedAsyncioTestCase):
         """Without a budget: with the framework's own history."""
         context = self.client.context(uuid.uuid4().hex, budget=budget)
         kind = Chat if seed % 4 == 0 else Conversation
-        conversation = kind(seed, self.models, (lambda: FastpacaHistory(context)) if budget else None)
+        history = partial(FastpacaHistory, context, cache="none")
+        conversation = kind(seed, self.models, history if budget else None)
         self.provider.requests.clear()
         self.provider.answer = conversation.script
         await conversation.play()

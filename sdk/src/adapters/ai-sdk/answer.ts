@@ -2,7 +2,7 @@
 import type { streamText, ToolSet, UIMessage, UIMessageChunk, UIMessageStreamOptions } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { isRace } from '../../client/errors.ts';
-import type { Settings } from '../../client/types.ts';
+import type { Settings, WindowOptions } from '../../client/types.ts';
 import { tierOf } from '../provider-packages.ts';
 import { Reports } from '../usage.ts';
 import { BROKE_OFF, isEnd, startWriter, unfinished, type AnswerDrafts } from './drafts.ts';
@@ -24,8 +24,11 @@ export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatReq
   readonly messages?: readonly M[] | undefined;
   /** Used instead of the store's settings if this call creates the chat. */
   readonly settings?: Settings | undefined;
-  /** Adds marks for the provider's prompt cache, with this lifetime. Default: `off`. */
-  readonly cache?: '5m' | '1h' | 'off' | undefined;
+  /**
+   * Marks for the provider's prompt cache. A lifetime adds them always, and `none` or `off` never.
+   * Default: `auto`, one mark for Claude if calls follow closely and you have set none.
+   */
+  readonly cache?: WindowOptions['cache'];
   /** Reports the provider's token counts of each step, for `costs` and the budget. Default: true. */
   readonly reportUsage?: boolean | undefined;
   /** Options of `toUIMessageStream`. */

@@ -10,6 +10,8 @@ type WithOptions = { readonly providerOptions?: Options | undefined };
 
 /** With that of the instructions, three of the four breakpoints that providers take. */
 const REQUEST_ENDS = 2;
+/** Provider options that ask for caching. The last is that of Vercel's AI Gateway. */
+const CACHE_OPTIONS = ['cacheControl', 'cache_control', 'cachePoint', 'caching'];
 
 export interface Prompt {
   readonly instructions: SystemModelMessage[];
@@ -39,6 +41,40 @@ export function withBreakpoints(prompt: Prompt, cache: Cache): Prompt {
     .map(withoutBreakpoints)
     .map((each, i) => (ends.includes(i) ? withOptions(each, breakpoints.ends) : each));
   return withOptions({ ...prompt, instructions, messages }, breakpoints.call);
+}
+
+/**
+ * Adds one breakpoint for Claude at the end of `messages`. Returns them as they are for another
+ * model, or if they or `others`, such as instructions and tools, have a breakpoint.
+ */
+export function withEndBreakpoint(
+  messages: ModelMessage[],
+  model: string,
+  others: readonly unknown[],
+): ModelMessage[] {
+  // Bedrock has no cache for most models of Claude 3, and refuses their breakpoints.
+  if (!model.includes('claude') || /bedrock.*claude-3/.test(model)) return messages;
+  if (hasBreakpoint([others, messages])) return messages;
+  const { ends } = breakpointsFor({ model, ttl: '5m', key: undefined });
+  const end = (turnEnds(messages) ?? requestEnds(messages, 'bedrock' in ends)).at(-1);
+  if (end === undefined) return messages;
+  return messages.map((each, i) => (i === end ? withOptions(each, ends) : each));
+}
+
+function hasBreakpoint(holder: unknown): boolean {
+  if (Array.isArray(holder)) return holder.some(hasBreakpoint);
+  if (typeof holder !== 'object' || holder === null) return false;
+  const {
+    providerOptions = {},
+    content,
+    output,
+  } = holder as WithOptions & {
+    content?: unknown;
+    output?: { type: string; value?: unknown };
+  };
+  const isSet = (options: Options[string]) => CACHE_OPTIONS.some((name) => options?.[name] != null);
+  const items = output?.type === 'content' ? output.value : null;
+  return Object.values(providerOptions).some(isSet) || hasBreakpoint([content, output, items]);
 }
 
 function breakpointsFor({

@@ -82,8 +82,8 @@ async function checkRequest(
   if (![undefined, 'submit-message', 'regenerate-message'].includes(trigger)) {
     throw invalid('trigger', `trigger is ${trigger}. Pass submit-message or regenerate-message.`);
   }
-  if (![undefined, '5m', '1h', 'off'].includes(cache)) {
-    throw invalid('cache', `cache is ${cache}. Pass 5m, 1h or off.`);
+  if (![undefined, 'auto', '5m', '1h', 'none', 'off'].includes(cache)) {
+    throw invalid('cache', `cache is ${cache}. Pass auto, 5m, 1h or none.`);
   }
   if (messageId != null && typeof messageId !== 'string') {
     throw invalid('messageId', 'messageId must be the id of a message.');

@@ -6,6 +6,7 @@ import type { ModelMessage, PrepareStepFunction, ToolSet, UIMessageChunk } from 
 import type { Context } from '../../client/context.ts';
 import type { ProviderWindow } from '../../client/types.ts';
 import { sortedJson } from '../history.ts';
+import { watchCache } from './auto-cache.ts';
 import type { Writer } from './drafts.ts';
 import type { WindowName } from './messages.ts';
 import { saveAnswer, type Placement, type SaveOptions } from './save-answer.ts';
@@ -78,13 +79,16 @@ export function watchLoop({ chat, writer, placement, window, chunks, options, re
     };
   }
 
-  const prepareStep: Prepare = async (step) => {
+  const cache = watchCache(window, options);
+  const prepareStep: Prepare = async (begun) => {
+    const step = { ...begun, messages: cache.unmarked(begun.messages) };
     const fitted = await refit(step);
     const given = await options.prepareStep?.({ ...step, ...fitted });
     const instructions = given?.instructions ?? given?.system ?? fitted.instructions;
     hasOwnMessages ||= given?.messages !== undefined;
     const messages = given?.messages ?? fitted.messages;
-    return { ...given, ...(messages && { messages }), ...(instructions && { instructions }) };
+    const prepared = { ...given, ...(instructions && { instructions }) };
+    return { ...prepared, messages: cache.marked(messages ?? step.messages, step, prepared) };
   };
   return { prepareStep, save, onChunk: () => wake() };
 }

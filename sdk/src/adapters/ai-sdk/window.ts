@@ -28,11 +28,11 @@ interface Step extends UIMessage {
 }
 
 /** Provider and id of a model, such as `anthropic.messages/claude-sonnet-4-5`. */
-function nameOf(model: ModelCall['model']): string {
+export function nameOf(model: ModelCall['model']): string {
   return (typeof model === 'string' ? model : `${model.provider}/${model.modelId}`).toLowerCase();
 }
 
-export function formatOf(cache: Format['cache']): Format {
+export function formatOf(cache: Format['cache'] = 'auto'): Format {
   return { for: 'ai-sdk', cache, ui_steps: true };
 }
 
@@ -53,7 +53,7 @@ export async function readWindow(
   };
   const window = await read(formatOf(cache), turn.window);
   const fits = window.messages.every((each) => !isStep(each) || isValidFor(nameOf(model), each));
-  return fits ? window : read({ for: 'ai-sdk', cache });
+  return fits ? window : read({ for: 'ai-sdk', cache: cache ?? 'auto' });
 }
 
 /** The window as a read got it just before the next version, whose settings it therefore has. */
@@ -93,7 +93,7 @@ function isValidFor(model: string, step: Step): boolean {
 }
 
 export async function promptOf(chat: Context, window: ProviderWindow, options: ModelCall) {
-  const { cache = 'off', model, tools, providerOptions } = options;
+  const { cache, model, tools, providerOptions } = options;
   // With `cache`, the store's system text is a message with its own marks.
   const instructions = [options.instructions ?? [], window.system?.content ?? window.system ?? []]
     .flat()
@@ -101,9 +101,8 @@ export async function promptOf(chat: Context, window: ProviderWindow, options: M
   const messages = await messagesOf(chat, window, tools);
   const plain: Prompt = { instructions, messages, ...(providerOptions && { providerOptions }) };
   const key = window.prompt_cache_key;
-  return cache === 'off'
-    ? plain
-    : withBreakpoints(plain, { model: nameOf(model), ttl: cache, key });
+  if (cache !== '5m' && cache !== '1h') return plain;
+  return withBreakpoints(plain, { model: nameOf(model), ttl: cache, key });
 }
 
 async function messagesOf(chat: Context, window: ProviderWindow, tools: ToolSet = {}) {
