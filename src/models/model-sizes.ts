@@ -3,7 +3,8 @@
  *
  *   learnt    a refusal states it, or the model has taken no more than that
  *   listed    the upstream's list of models has it
- *   guessed   the bundled prices have it, or nobody does
+ *   catalogue the bundled prices have it
+ *   default   nobody does, so the model counts as unlimited until it refuses
  *
  * A learnt size holds for an hour, so a wrong one corrects itself. Contexts keep it with their
  * budget, and so it reaches the other nodes and outlasts a restart. Each tenant learns alone.
@@ -12,7 +13,8 @@ import { LruCache } from '../base/lru-cache.ts';
 import { loadPricePackage } from '../prices/index.ts';
 import { ModelList, type ListServer } from './model-list.ts';
 
-const SIZE_DEFAULT = 128_000;
+/** No model is known to take more, and a window of this size can still be read (ANSWER_BYTES_MAX). */
+const SIZE_DEFAULT = 10_000_000;
 /** No model that holds a conversation takes fewer tokens, and none takes more. */
 const SIZE_MIN = 256;
 const SIZE_MAX = 100_000_000;

@@ -66,11 +66,8 @@ export async function fitOf(
   const budget = isEdited ? EDITED_FACTOR * within : within;
   const fit = { model, size, learntAt, budget: Math.min(BUDGET_MAX, budget) };
   if (stored === null) return fit;
-  // An unknown model gets a default size. Its name may just be mistyped, so that guess must not
-  // lower the stored budget and cut a long conversation.
-  const isTooVague = source === 'default' && fit.budget < stored.budget;
   const isNear = Math.abs(fit.budget - stored.budget) <= SLACK * fit.budget;
-  return isTooVague || isNear ? { ...fit, budget: stored.budget } : fit;
+  return isNear ? { ...fit, budget: stored.budget } : fit;
 }
 
 export function hasFit(info: ContextInfo, fit: ModelFit): boolean {

@@ -23,8 +23,8 @@ import { hasUncounted } from '../protocols/contents.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 
 /**
- * The most times that one turn's prompt is shortened. It is enough to get from the largest guessed
- * size down to the smallest model.
+ * The most times that one turn's prompt is shortened. It is enough to get from a million tokens
+ * down to a small local model.
  */
 const SHORTER_MAX = 12;
 /**

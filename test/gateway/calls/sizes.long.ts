@@ -168,7 +168,7 @@ test('a budget follows the model until somebody sets it, and no guess bounds tha
   assert.equal(await budgetAfter({}), 3332);
   assert.equal(await budgetAfter({ max_tokens: 1e6 }), 3332);
   assert.equal(await budgetAfter({ model: 'gpt-5-mini' }), 255_615);
-  assert.equal(await budgetAfter({ model: 'mistyped' }), 255_615);
+  assert.equal(await budgetAfter({ model: 'unknown' }), 9_983_615);
   await call(`${url}/v1/contexts/follows`, 'PUT', { token_budget: 900_000 });
   assert.equal(await budgetAfter({ model: 'gpt-4o' }), 900_000);
   assert.equal((await get('follows/context'))['token_budget'], 900_000);

@@ -1,6 +1,7 @@
 /** A real node in front of an upstream for each API, or of Anthropic's alone. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import Anthropic from '@anthropic-ai/sdk';
 import { startNode } from '../../cli/setup.ts';
 import { json } from '../../support/model/index.ts';
 import { freePort } from '../../support/ports.ts';
@@ -59,6 +60,11 @@ test("a node with only Anthropic's URL passes the caller's key on, and refuses O
   assert.equal(refused.status, 404);
   assert.match(refused.text, /only Anthropic's API.*FASTPACA_UPSTREAM_URL/);
   assert.match((await cli('doctor')).out, /\(Anthropic's API\) answers, and lists 25 models/);
+  for (const base of ['', '/v1/apps/shop']) {
+    const { models } = new Anthropic({ baseURL: node.url + base, apiKey: 'k', authToken: null });
+    const listed = await Array.fromAsync(models.list({ limit: 20 }));
+    assert.deepEqual([listed.length, listed.at(-1)?.id], [25, 'own-24']);
+  }
 
   anthropic.next.push(
     ({ out }) => out.writeHead(308).end(),

@@ -43,13 +43,15 @@ const FITS: [name: string, stored: object | null, request: object, size: number,
   ['a budget within two percent', { budget: 5100 }, {}, 6000, 5100],
   ['a budget just above that', { budget: 5101 }, {}, 6000, 5000],
   ['a budget just below that', { budget: 4899 }, {}, 6000, 5000],
-  ['an unknown model after a small one', { budget: 5000 }, { model: 'unknown' }, 0, 127_000],
+  ['an unknown model after a small one', { budget: 5000 }, { model: 'unknown' }, 0, 9_999_000],
+  ['an unknown model with the guess of 0.5.0', { model: 'unknown', budget: 111_615 }, { model: 'unknown' }, 0, 9_999_000],
+  ['an unknown model that has refused', { ...LEARNT, model: 'unknown' }, { model: 'unknown' }, 3000, 2000],
   ['a known model after a larger one', { budget: 500_000 }, { model: 'gpt-4o' }, 0, 127_000],
   ['a provider that edits', null, EDITS, 6000, 20_000],
   ['a provider that edits, in the next turn', { budget: 20_000 }, EDITS, 6000, 20_000],
   ['a provider that edits and has refused', { budget: 20_000 }, EDITS, 6000, 5000, true],
   ['a provider that edits, after its refusal', { budget: 5000 }, EDITS, 6000, 5000],
-  ['a provider that edits for an unknown model', null, { ...EDITS, model: 'unknown' }, 0, 127_000],
+  ['a provider that edits for an unknown model', null, { ...EDITS, model: 'unknown' }, 0, 9_999_000],
 ];
 
 for (const [name, stored, request, size, budget, wasRefused = false] of FITS) {

@@ -5,6 +5,8 @@ import { setImmediate } from 'node:timers/promises';
 import { ModelSizes } from '../../../src/models/model-sizes.ts';
 import { UpstreamError } from '../../../src/models/upstream.ts';
 
+const UNKNOWN = '10000000 default';
+
 const M = { tenant: '', model: 'm' };
 const HOUR_MS = 3_600_000;
 
@@ -30,7 +32,7 @@ test('a learnt size holds for an hour', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.stated(M, 4096);
   assert.equal(await sizeAfter(HOUR_MS), '4096 learnt');
-  assert.equal(await sizeAfter(1), '128000 default');
+  assert.equal(await sizeAfter(1), UNKNOWN);
 });
 
 test('a learnt size overrules the list, until the list changes', async () => {
@@ -79,13 +81,13 @@ test('a size that no model has is not learnt', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.stated(M, 8);
   sizes.refused(M, { taken: 30, sent: 60 }, 0);
-  assert.equal(await sizeAfter(), '128000 default');
+  assert.equal(await sizeAfter(), UNKNOWN);
 });
 
 test('the list is asked for again until the upstream is up, and outlasts its outage', async () => {
   const { server, sizeAfter } = start(8192);
   server.status = 503;
-  assert.equal(await sizeAfter(), '128000 default');
+  assert.equal(await sizeAfter(), UNKNOWN);
   server.status = 200;
   assert.equal(await sizeAfter(), '8192 listed');
   server.status = 503;
@@ -105,7 +107,7 @@ test('a server without a list is not asked for it by every call', async () => {
 test('a request far below the refused one shows no size', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.refused(M, { taken: 600, sent: 40_000 }, 0);
-  assert.equal(await sizeAfter(), '128000 default');
+  assert.equal(await sizeAfter(), UNKNOWN);
 });
 
 test('the space for an answer is part of a size', async () => {
@@ -118,7 +120,7 @@ test('a usage shows a size only if it stays while requests grow', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.truncated(M, { taken: 1100, sent: 6000 });
   sizes.truncated(M, { taken: 4000, sent: 7000 });
-  assert.equal(await sizeAfter(), '128000 default');
+  assert.equal(await sizeAfter(), UNKNOWN);
   sizes.truncated(M, { taken: 3900, sent: 8000 });
   assert.equal(await sizeAfter(), '4000 learnt');
 });
@@ -162,18 +164,18 @@ const LESSONS: [name: string, listed: number | null, steps: Step[], size: string
   ['a refusal that agrees with the list', 8192, [stated(8192)], '8192 listed'],
   ['a refusal that returns to the list', 8192, [stated(2048), stated(8192)], '8192 learnt'],
   ['the smallest size', null, [stated(256)], '256 learnt'],
-  ['a size above any model', null, [stated(100_000_001)], '128000 default'],
+  ['a size above any model', null, [stated(100_000_001)], UNKNOWN],
   ['a smaller call', null, [stated(4096), took(3000)], '4096 learnt'],
   ['a smaller call after a larger one', null, [took(2800), took(100), refused(2000, 3000)], '2800 learnt'],
-  ['one refusal far below an earlier call', null, [took(4500), refused(2000, 3000)], '128000 default'],
+  ['one refusal far below an earlier call', null, [took(4500), refused(2000, 3000)], UNKNOWN],
   ['two such refusals', null, [took(4500), refused(2000, 3000), refused(2100, 3000)], '2100 learnt'],
   ['one refusal below a call of the learnt size', null, [stated(4000), took(3500), refused(2000, 3000)], '4000 learnt'],
   ['a smaller call between two refusals', 6000, [refused(2000, 3000), took(2999), refused(2000, 3000)], '2999 learnt'],
   ['a refusal that the space for the answer explains', 6000, [refused(2000, 3000, 500)], '2500 learnt'],
-  ['a refusal of a tiny request', null, [refused(511, 600)], '128000 default'],
+  ['a refusal of a tiny request', null, [refused(511, 600)], UNKNOWN],
   ['a refusal after the model has shrunk', null, [took(9000), stated(4000), refused(3000, 4200, 100)], '4100 learnt'],
-  ['the same truncated request twice', null, [truncated(2000, 6000), truncated(2000, 6000)], '128000 default'],
-  ['a usage that falls by more than half', null, [truncated(4100, 6000), truncated(2000, 7000)], '128000 default'],
+  ['the same truncated request twice', null, [truncated(2000, 6000), truncated(2000, 6000)], UNKNOWN],
+  ['a usage that falls by more than half', null, [truncated(4100, 6000), truncated(2000, 7000)], UNKNOWN],
   ['truncations below an earlier call', null, [took(4000), truncated(2000, 6000), truncated(2000, 7000)], '4000 learnt'],
   ['truncations after the model has shrunk', null, [took(6500), truncated(2000, 6000), truncated(2100, 7000)], '2100 learnt'],
 ];
@@ -233,7 +235,7 @@ test('a list that is too slow for one call serves the later ones', async () => {
 test('nothing that one tenant learns reaches another', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.stated({ ...M, tenant: 'a' }, 2048);
-  assert.equal(await sizeAfter(), '128000 default');
+  assert.equal(await sizeAfter(), UNKNOWN);
 });
 
 test('ids and sizes share one list, and a reader of ids gets its failure', async () => {
