@@ -177,7 +177,16 @@ async function cost(run: Run, { conversations = '' }: Files): Promise<string> {
   };
   const only = Object.keys(labels).flatMap((name) => ['--only', name]);
   const printed = await run({ line: 'cost', args: [conversations, ...only] });
-  return pickRows(printed, ['Window', 'Cache never expires', 'Expires between customers'], labels);
+  const head = ['Cache never expires', 'Expires between customers'];
+  const equal = {
+    Defaults: 'Fastpaca, defaults',
+    'Tuned trimming': 'LangChain `trimMessages`, tuned',
+  };
+  const tables = [
+    pickRows(printed, ['Must keep 8,000 tokens', ...head], labels),
+    pickRows(printed, ['Both cut to 16,000 tokens', ...head], equal),
+  ];
+  return tables.join('\n\n');
 }
 
 function heldOutShares(printed: string, count: number): string[] {

@@ -2,6 +2,7 @@
  * Input cost of a long conversation, as a multiple of the minimum that knows the future.
  * Without a file it plays generated conversations of an agent.
  */
+import { DEFAULT_CONFIG } from '../../src/contexts/index.ts';
 import { chatsOf, synthetic } from '../chats.ts';
 import {
   billOf,
@@ -22,6 +23,8 @@ import { refuse, startProgram } from '../program.ts';
 import { printHead, printRow } from '../report/table.ts';
 
 const GENERATED = { visits: 40, tokens: 4000 };
+const DEFAULTS = 'Fastpaca, no settings';
+const TRIMMING = 'LangChain, `trimMessages`, best trigger';
 
 const options = startProgram('cost [FILE]', {
   file: operand(optional(String, 'conversations as JSONL (generated ones)')),
@@ -62,6 +65,16 @@ async function billsOf(subject: Subject, setting: Setting): Promise<{ warm: Bill
   };
 }
 
+/** Subjects of one name are settings of one program. The cheapest counts. */
+async function cheapestOf(name: string, subjects: readonly Subject[], setting: Setting) {
+  const bills = [];
+  for (const one of subjects) if (one.name === name) bills.push(await billsOf(one, setting));
+  return {
+    warm: cheapest(bills.map((one) => one.warm)),
+    cold: cheapest(bills.map((one) => one.cold)),
+  };
+}
+
 function cheapest(bills: readonly Bill[]): Bill {
   return bills.reduce((best, bill) => (bill.cost < best.cost ? bill : best));
 }
@@ -82,12 +95,8 @@ async function printTable(setting: Setting, subjects: readonly Subject[]): Promi
     `Minimum in input tokens: ${least.warm.toFixed(0)} warm, ${least.cold.toFixed(0)} cold`,
   );
   printHead('Window', 'Warm', 'Cold', 'Ids shown', 'Budget filled', 'Guarantee kept');
-  // Subjects of one name are settings of one program. The cheapest counts.
   for (const name of new Set(subjects.map((one) => one.name))) {
-    const bills = [];
-    for (const one of subjects) if (one.name === name) bills.push(await billsOf(one, setting));
-    const warm = cheapest(bills.map((one) => one.warm));
-    const cold = cheapest(bills.map((one) => one.cold));
+    const { warm, cold } = await cheapestOf(name, subjects, setting);
     const cells = [
       (warm.cost / least.warm).toFixed(3),
       (cold.cost / least.cold).toFixed(3),
@@ -99,5 +108,24 @@ async function printTable(setting: Setting, subjects: readonly Subject[]): Promi
   }
 }
 
+/** The defaults keep more than `--kept`. Here the trimming must keep as much as they do. */
+async function printEqualMemory(asked: Setting, subjects: readonly Subject[]): Promise<void> {
+  if (![DEFAULTS, TRIMMING].every((name) => subjects.some((one) => one.name === name))) return;
+  const kept = Math.floor(asked.budget * DEFAULT_CONFIG.policy.targetRatio);
+  const ours = await cheapestOf(DEFAULTS, subjects, { ...asked, kept });
+  const theirs = await cheapestOf(TRIMMING, subjects, { ...asked, kept });
+  console.log(`\nEqual memory: both cut to ${kept} tokens. The cost of tuned trimming is 1.`);
+  printHead('Equal memory', 'Warm', 'Cold', 'Ids shown', 'Budget filled');
+  for (const [name, { warm, cold }] of Object.entries({
+    Defaults: ours,
+    'Tuned trimming': theirs,
+  })) {
+    const costs = [warm.cost / theirs.warm.cost, cold.cost / theirs.cold.cost];
+    const shares = [percents(warm.idsShown, cold.idsShown), percents(warm.filled, cold.filled)];
+    printRow(name, ...costs.map((cost) => cost.toFixed(3)), ...shares);
+  }
+}
+
 const given = await readArguments().catch(refuse);
 await printTable(given.setting, given.subjects);
+await printEqualMemory(given.setting, given.subjects);
