@@ -228,7 +228,7 @@ function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<
   const paced = paceAfter(config, header, { messages: answered?.messages ?? messages, stampMs, askedAt: () => askedAt(target), tokensBefore: header.window.tokens, tokens: grown.tokens });
   // An upsert that changes nothing makes no version, so it must not change the window.
   const isNew = version !== before.version;
-  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, ...taskRules(header), early: isNew ? (paced?.cut ?? null) : null };
+  const input = { config, window: grown, lastSeq, leadingSeq: growth.leadingSeq, version, late: growth.late, cost: header, hasFloor: header.rules !== undefined, ...taskRules(header), skipsAllTools: tx.has('skipAllTools'), early: isNew ? (paced?.cut ?? null) : null };
   const shrunkBytes = header.rules === undefined ? 0 : (header.rules.shrunkBytes ?? 0) + growth.shrunkBytes;
   const isHeavy = shrunkBytes > SHRUNK_BYTES_STEP;
   const plain = cutIfDue(target, input, { doubtful: growth.doubtful, written: tx.rows, isHeavy });

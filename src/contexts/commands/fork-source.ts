@@ -199,7 +199,7 @@ function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): W
     pinned: window.pinned.map(first),
     ...(window.firstMessagesEnd !== undefined && { firstMessagesEnd: first(window.firstMessagesEnd) }),
     excluded,
-    stripped: window.stripped.map(({ before, through, kinds }) => ({ before: first(before), through: rankOf(current, through), kinds })),
+    stripped: window.stripped.map((run) => ({ ...run, before: first(run.before), through: rankOf(current, run.through) })),
     stableSinceVersion: firstSeq > 1 || hasReplacement ? firstSeq : 0,
   };
 }

@@ -97,6 +97,7 @@ export function restore(tx: Transaction, step: Step): Reply {
   const restoring = withRows(
     before?.restoring ?? { source, message: [], cut: [], cost: [] },
     step.rows,
+    format,
   );
   if (restoring === null || !knowsTables(format, step)) return refuse('invalid_command');
   tx.write(step.rows.map((row) => ({ ...row, context })));
@@ -157,12 +158,13 @@ function progress(status: 'copying' | 'purging' | 'restored'): Reply {
 /**
  * Validates a step's rows, and adds their keys to the received ranges. Null if a row is invalid.
  */
-function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
+function withRows(before: Restoring, rows: Step['rows'], format: number): Restoring | null {
   if (rows.length > RESTORE_ROWS_MAX) return null;
   const next = { ...before };
   for (const { table, key, value } of rows) {
     const rule = RESTORED_TABLES[table];
     if (rule?.keys !== typeof key || rule.decode?.(value) === null) return null;
+    if (table === 'cut' && !hasKnownRuns(decodeCut(value)?.before, format)) return null;
     if (typeof key !== 'number') continue;
     if (!Number.isSafeInteger(key + 1)) return null;
     if (table !== 'message' && table !== 'cut' && table !== 'cost') continue;
@@ -170,6 +172,12 @@ function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
     if (next[table].length > BOUNDS_MAX) return null;
   }
   return next;
+}
+
+/** Older replicas cannot decode a run with `allTools`, and refuse the step. */
+function hasKnownRuns(window: ContextHeader['window'] | undefined, format: number): boolean {
+  const hasNewRun = window?.stripped.some(({ allTools }) => allTools !== undefined) === true;
+  return !hasNewRun || hasRule(format, 'skipAllTools');
 }
 
 interface Received {
@@ -233,7 +241,7 @@ function validHeader(header: ContextHeader, format: number): boolean {
     !hasRule(format, 'restoredBranches')
   )
     return false;
-  if (header.lost !== undefined) return false;
+  if (header.lost !== undefined || !hasKnownRuns(header.window, format)) return false;
   if (
     (header.salvagedVersion ?? header.changeIndex ?? header.taskOrderSince) !== undefined &&
     !hasRule(format, 'restoredTaskOrder')

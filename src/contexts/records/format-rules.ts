@@ -145,6 +145,8 @@ const FIRST_FORMAT = {
    * did not record that the default budget was chosen (commands/put.ts).
    */
   settingsOfCalls: CHOICE_FORMAT,
+  /** With `tool` among its kinds, skip_parts takes out the calls and results of every layout. */
+  skipAllTools: CHOICE_FORMAT,
   /** An edit counts only the messages that it affects, however large its unit (window/recount.ts). */
   localRecounts: CHOICE_FORMAT,
 } as const;

@@ -1,5 +1,5 @@
 /** The stored window of a context: positions of its messages, not the messages themselves. */
-import { ASCENDING, STRING, UINT, list, record, withOptional } from '../../base/codec.ts';
+import { ASCENDING, BOOL, STRING, UINT, list, record, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import { replacementKey } from './message.ts';
 import type { Place } from './message.ts';
@@ -9,7 +9,7 @@ import { SHOWN_SUMMARY, summaryKey, type ShownSummary } from './summary.ts';
 import { firstWhere } from '../../base/binary-search.ts';
 
 /** One run of skip_parts: log messages below `before` are shown without parts whose kind starts with one of `kinds`. */
-const STRIPPED = record({
+const BY_KINDS = record({
   before: UINT,
   /**
    * The last seq when it ran. A result up to there saves its call, because a pair goes only whole; a later one arrives for
@@ -18,6 +18,8 @@ const STRIPPED = record({
   through: UINT,
   kinds: list(STRING),
 });
+/** `allTools`: and without any call or result, whatever its kind. Needs CHOICE_FORMAT. */
+const STRIPPED = withOptional(BY_KINDS, 'allTools', BOOL);
 export interface Stripped extends ValueOf<typeof STRIPPED> {}
 
 /** Tool results that are shown shorter (shrink-results.ts). */

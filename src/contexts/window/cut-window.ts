@@ -56,6 +56,8 @@ export interface CutInput extends TaskRules {
   readonly early?: EarlyCut | null;
   /** The context is under the rules of FLOOR_FORMAT. */
   readonly hasFloor: boolean;
+  /** The command has the rule `skipAllTools`. */
+  readonly skipsAllTools?: boolean;
   /** The window was widened by a refill. */
   readonly isRefill?: boolean;
   /** The policy runs even if shortening large results has made room. */
@@ -161,7 +163,7 @@ export function cutWindow(input: CutInput): CutWindow {
 }
 
 /** The window after one more run of skip_parts; the items are shown by it. */
-function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks }: CutInput, window: WindowState, units: UnitSet): WindowState {
+function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks, skipsAllTools }: CutInput, window: WindowState, units: UnitSet): WindowState {
   const { items } = units;
   const { skipKinds, savings } = config.policy;
   const before = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
@@ -173,7 +175,8 @@ function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks }: CutInput, 
     kinds = skipKinds.filter((kind) => !namesTools(kind));
   }
   if (keepsTasks === true) kinds = [SPARES_DIRECTIVES, ...kinds];
-  next = { ...next, stripped: addRun({ before, through: lastSeq, kinds }, window.stripped, items, leadingSeq) };
+  const tools = skipsAllTools === true && kinds.includes('tool') && { allTools: true };
+  next = { ...next, stripped: addRun({ before, through: lastSeq, kinds, ...tools }, window.stripped, items, leadingSeq) };
   if (next.shrink !== undefined || next.reduced !== undefined) show(items, next, leadingSeq);
   return next;
 }

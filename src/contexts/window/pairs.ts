@@ -4,7 +4,15 @@
  * there when it ran. A result that arrives later follows its call, whatever its kind.
  */
 import { isDirectiveKind } from '../../messages/directives.ts';
-import { PartRole, rowParts, type Link, type PartInfo, type Place } from '../records/message.ts';
+import { NO_ID, SERVED_CALLS } from '../../messages/tool-parts.ts';
+import {
+  PartRole,
+  RoleKind,
+  rowParts,
+  type Link,
+  type PartInfo,
+  type Place,
+} from '../records/message.ts';
 import { untagged } from '../records/part-tags.ts';
 import { callPartOf } from '../records/tool-calls.ts';
 import type { Stripped } from '../records/window-state.ts';
@@ -16,9 +24,14 @@ import type { WindowItem } from './window-items.ts';
  */
 export const SPARES_DIRECTIVES = '';
 
-/** Whether the run matches a part of this kind in the message at `place`. */
-export function matches({ before, kinds }: Stripped, place: Place, kind: string): boolean {
+type Part = Pick<PartInfo, 'kind' | 'role'>;
+
+/** Whether the run matches this part of the message at `place`. */
+export function matches(run: Stripped, place: Place, { kind, role }: Part): boolean {
+  const { before, kinds, allTools } = run;
   if (place >= before) return false;
+  if (allTools === true && (role !== PartRole.none || SERVED_CALLS.has(untagged(kind))))
+    return true;
   if (kinds.includes(SPARES_DIRECTIVES) && isDirectiveKind(untagged(kind))) return false;
   return kinds.some((prefix) => prefix !== SPARES_DIRECTIVES && kind.startsWith(prefix));
 }
@@ -38,7 +51,7 @@ interface Call {
 
 interface Result {
   readonly place: Place;
-  readonly kind: string;
+  readonly info: PartInfo;
   /** `Link.targetPart`. */
   readonly linkedPart: number;
 }
@@ -72,7 +85,7 @@ export class Pairs {
       const info = this.partsOf(item)[part];
       if (info === undefined) continue;
       const { byPlace, taken } = this.#answersTo(target, info.callId);
-      byPlace.getOrInsert(place, []).push({ place, kind: info.kind, linkedPart: targetPart });
+      byPlace.getOrInsert(place, []).push({ place, info, linkedPart: targetPart });
       taken.clear();
     }
   }
@@ -100,13 +113,21 @@ export class Pairs {
     const taken = this.partsOf(item).map((info, part) => {
       if (place <= leadingSeq) return false;
       if (info.role === PartRole.call) return this.#isCallTaken({ place, part, info });
-      return this.#runs.some((run) => matches(run, place, info.kind));
+      return this.#runs.some((run) => matches(run, place, info));
     });
     for (const link of links) {
       const call = this.#callOf(item, link);
       if (call !== null) taken[link.part] = call.place > leadingSeq && this.#isCallTaken(call);
     }
-    return taken;
+    return taken[0] === true && this.#isOneResult(item) ? taken.fill(true) : taken;
+  }
+
+  /** In a tool's message without an id, the first part stands for all (`isChatResult`). */
+  #isOneResult(item: WindowItem): boolean {
+    if (item.row.roleKind !== RoleKind.tool) return false;
+    const [first, ...others] = this.partsOf(item);
+    if (first?.callId !== NO_ID || others.some(({ role }) => role !== PartRole.none)) return false;
+    return this.#runs.some(({ allTools }) => allTools === true);
   }
 
   /**
@@ -150,13 +171,13 @@ export class Pairs {
   }
 
   #takes(run: Stripped, { place, part, info }: Call): boolean {
-    if (!matches(run, place, info.kind)) return false;
+    if (!matches(run, place, info)) return false;
     this.#messages.readResultsOf?.(place);
     const caller = this.#messages.itemAt(place);
     const parts = caller === undefined ? [] : this.partsOf(caller);
     const savesCall = (result: Result): boolean =>
       result.place <= run.through &&
-      !matches(run, result.place, result.kind) &&
+      !matches(run, result.place, result.info) &&
       callPartOf(parts, result.linkedPart, info.callId) === part;
     const { byPlace } = this.#answersTo(place, info.callId);
     return !byPlace.values().some((results) => results.some(savesCall));

@@ -92,7 +92,7 @@ function showWithout(item: WindowItem, parts: readonly PartInfo[], taken: readon
 
 /** Whether the runs hide the item even where no message it is joined to is read with it. */
 export function isHiddenAlone(item: WindowItem, runs: readonly Stripped[]): boolean {
-  return rowParts(item.row).every(({ kind }) => runs.some((run) => matches(run, item.place, kind)));
+  return rowParts(item.row).every((part) => runs.some((run) => matches(run, item.place, part)));
 }
 
 /**
@@ -102,7 +102,7 @@ export function isHiddenAlone(item: WindowItem, runs: readonly Stripped[]): bool
 export function addRun(run: Stripped, runs: readonly Stripped[], items: readonly WindowItem[], leadingSeq: number): readonly Stripped[] {
   const last = runs.at(-1);
   const before = Math.max(run.before, last?.before ?? 0);
-  const isSame = last !== undefined && last.kinds.length === run.kinds.length && last.kinds.every((kind, i) => kind === run.kinds[i]);
+  const isSame = last !== undefined && last.allTools === run.allTools && last.kinds.length === run.kinds.length && last.kinds.every((kind, i) => kind === run.kinds[i]);
   // Within one turn the first run stands: a late result cannot bring its call back.
   if (isSame && before === last.before) return runs;
   const next = { ...run, before };
@@ -130,5 +130,6 @@ function merged(runs: readonly Stripped[]): (readonly Stripped[])[] {
   const [first, second] = runs;
   if (runs.length <= RUNS_MAX || first === undefined || second === undefined) return [runs];
   const kinds = [...new Set([...second.kinds, ...first.kinds])].slice(0, RUN_KINDS_MAX);
-  return [second, first].map(({ through }) => [{ before: second.before, through, kinds }, ...runs.slice(2)]);
+  const tools = (first.allTools ?? second.allTools) === true && { allTools: true };
+  return [second, first].map(({ through }) => [{ before: second.before, through, kinds, ...tools }, ...runs.slice(2)]);
 }
