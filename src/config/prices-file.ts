@@ -19,6 +19,7 @@ const RATES = [
   'cache_read_mtok',
   'cache_write_mtok',
   'cache_write_1h_mtok',
+  'cache_write_12h_mtok',
   'input_audio_mtok',
   'output_audio_mtok',
   'cache_audio_read_mtok',
@@ -30,7 +31,7 @@ const RATES = [
 ] as const;
 const RATE_MAX = 1_000_000;
 
-/** The names are those of genai-prices. */
+/** The names are those of genai-prices, which lacks `cache_write_12h_mtok`. */
 export type Rates = { readonly [Name in (typeof RATES)[number]]?: Rate };
 
 export interface DatedRates {

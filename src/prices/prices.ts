@@ -21,6 +21,8 @@ import { isFinal, UNFINISHED } from './unfinished.ts';
 import type { PricePackage, Units } from './usage-shape.ts';
 
 const MODELS_MAX = 10_000;
+/** OpenAI's longer cache writes. They are among `cache_write_tokens`. */
+const TWELVE_HOURS = 'cache_write_12h_tokens';
 const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
 /** Ollama's tags, and OpenRouter's free variants: the table would take them for the maker's API. */
 const TAG = /:(?:free|latest|[\d.]+[bm]\b.*)$/;
@@ -28,7 +30,8 @@ const TAG = /:(?:free|latest|[\d.]+[bm]\b.*)$/;
 const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
 /** Servers that run on the user's own machines. The maker's price does not apply. */
 const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
-const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
+const TOKEN_RATE =
+  /^(?:(?:input|output|cache_read|cache_write(?:_1h|_12h)?)_mtok|requests_kcount)$/;
 /** An operator's price has these rates, or defaults for them. */
 const DEFAULT_RATE = /^(?:input|output|cache_read|cache_write(?:_1h|_5m)?)_mtok$/;
 /** By extra, the table's models that charge it as ordinary tokens, and so list no rate for it. */
@@ -138,7 +141,7 @@ export class Prices {
       const counts = withLifetime(units, ttlSeconds);
       const isRare = pass !== null && hasRareRate(rates, counts);
       const exact = isRare ? this.#packageMicros(rates, counts) : tokenMicros(rates, counts);
-      micros += exact ?? tokenMicros(rates, counts);
+      micros += (exact ?? tokenMicros(rates, counts)) + twelveHourSurcharge(rates, counts);
       if (HAS_EXTRAS in units) isWhole &&= exact !== null && extrasIn(units).every(covers);
       if (unrated.some((unit) => unit === 'requests' || units[unit])) isWhole = false;
     }
@@ -161,10 +164,10 @@ export class Prices {
   }
 
   /** Null if the package cannot apply the rates. */
-  #packageMicros(rates: Rates, units: Units): number | null {
+  #packageMicros({ cache_write_12h_mtok: _, ...rates }: Rates, units: Units): number | null {
     // It warns of units that it does not know.
     const counts = { ...units };
-    for (const flag of [HAS_EXTRAS, TIER, UNLISTED, UNFINISHED]) delete counts[flag];
+    for (const flag of [HAS_EXTRAS, TIER, UNLISTED, UNFINISHED, TWELVE_HOURS]) delete counts[flag];
     const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];
     const provider = { id: '', name: '', api_pattern: '', models };
     try {
@@ -288,6 +291,14 @@ function tokenMicros(rates: Rates, units: Units): number {
   );
 }
 
+/** The package has no such unit, so both ways of pricing count these tokens as ordinary writes. */
+function twelveHourSurcharge(rates: Rates, units: Units): number {
+  const { input_mtok: input, cache_write_mtok: write = input } = rates;
+  const size = units['input_tokens'] ?? 0;
+  const more = rateAt(rates.cache_write_12h_mtok ?? write, size) - rateAt(write, size);
+  return Math.min(units[TWELVE_HOURS] ?? 0, size) * more;
+}
+
 function rateAt(rate: Rate | undefined, inputTokens: number): number {
   if (typeof rate !== 'object') return rate ?? 0;
   let [start, price] = [-1, rate.base];
@@ -336,6 +347,6 @@ function unitsOf(usage: Usage, pass: Pass | null): Units {
 
 /** If the report does not tell the lifetime of its cache writes, the context's applies. */
 function withLifetime(units: Units, ttlSeconds: number): Units {
-  if (ttlSeconds < HOUR_SECONDS) return units;
+  if (ttlSeconds < HOUR_SECONDS || TWELVE_HOURS in units) return units;
   return { cache_write_1h_tokens: units['cache_write_tokens'] ?? 0, ...units };
 }

@@ -3,7 +3,7 @@
  * read the providers' shapes. This file adds the frameworks' shapes, and what a provider charges
  * beside the counts that the package reads.
  */
-import { isObject, numberFrom, type JsonObject } from '../base/json.ts';
+import { asObject, isObject, numberFrom, type JsonObject } from '../base/json.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { respelled } from '../messages/gemini-spelling.ts';
 import { Shape, type Extractor, type PricePackage, type Units } from './usage-shape.ts';
@@ -217,7 +217,9 @@ function withDetails(units: Units, usage: JsonObject): Units {
       if (typeof count === 'number' && count > 0) all[unit] ||= count;
     }
   }
-  return all;
+  const { cache_write_tokens_details: lifetimes } = asObject(usage['input_tokens_details']);
+  const long = numberFrom(asObject(lifetimes)['ttl_12h_tokens']);
+  return long > 0 ? { ...all, cache_write_12h_tokens: long } : all;
 }
 
 /**

@@ -111,6 +111,9 @@ test("the operator's price covers only the usage that it has a rate for, unless 
   const text = { input_mtok: 10, output_mtok: 0 };
   const searched = { ...TOKENS, server_tool_use: { web_search_requests: 2 } };
   const shown = { ...TOKENS, input_tokens_details: { image_tokens: 1000 } };
+  const cache_write_tokens_details = { ttl_30m_tokens: 4000, ttl_12h_tokens: 2000 };
+  const written = { cached_tokens: 0, cache_write_tokens: 6000, cache_write_tokens_details };
+  const kept = { ...TOKENS, input_tokens_details: written };
   const cases = [
     ['gpt-audio', text, CHAT, 1],
     ['gpt-audio', text, SPOKEN, null],
@@ -122,6 +125,14 @@ test("the operator's price covers only the usage that it has a rate for, unless 
     ['claude-opus-5', { ...text, web_searches_kcount: 5 }, searched, 1.01],
     ['claude-opus-5', text, { ...TOKENS, speed: 'fast' }, null],
     ['claude-opus-5', text, { ...TOKENS, service_tier: 'batch' }, null],
+    ['gpt-5', text, kept, null],
+    ['gpt-5', { ...text, cache_write_mtok: 20, cache_write_12h_mtok: 50 }, kept, 1.12],
+    [
+      'gpt-5',
+      { ...text, cache_write_12h_mtok: 50, web_searches_kcount: 5 },
+      { ...searched, ...kept },
+      1.09,
+    ],
     ['gpt-4o', text, shown, 1],
     ['gpt-image-1', text, shown, null],
     ['perplexity/sonar', text, CHAT, null],
