@@ -35,6 +35,11 @@ export function isPydanticPart(part: JsonObject): boolean {
   return typeof part['part_kind'] === 'string' && partType(part) === part['part_kind'];
 }
 
+/** Whether a result of Pydantic AI is an error. A call that the loop has skipped has not failed. */
+export function isPydanticFailure({ outcome }: JsonObject): boolean {
+  return outcome != null && outcome !== 'success' && outcome !== 'skipped';
+}
+
 /** Whether an item of a part's content is a file. Data of a tool may have a `kind` too, but hardly a media type beside it. */
 export function isPydanticFile(item: unknown): item is JsonObject {
   return isObject(item) && FILE_KINDS.has(item['kind']) && 'media_type' in item;

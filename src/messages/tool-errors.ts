@@ -3,7 +3,7 @@
  * to providers, which pass on only explicit marks, it also reads what the tool returned.
  */
 import { asObject, isObject, listIn, parseOr, type JsonObject } from '../base/json.ts';
-import { isPydanticPart, partType } from './part-types.ts';
+import { isPydanticFailure, isPydanticPart, partType } from './part-types.ts';
 import { NESTING, OUTPUT_FIELDS } from './tool-parts.ts';
 
 const FAILED_TYPES: readonly unknown[] = ['tool-error', 'retry-prompt'];
@@ -20,7 +20,7 @@ const WRAPPERS: readonly unknown[] = ['text', 'input_text', 'output_text', 'json
 export function isFailedResult(part: JsonObject): boolean {
   const type = partType(part);
   if (FAILED_TYPES.includes(type)) return true;
-  if (isPydanticPart(part) && (part['outcome'] ?? 'success') !== 'success') return true;
+  if (isPydanticPart(part) && isPydanticFailure(part)) return true;
   const fields = typeof type === 'string' && NESTING.has(type) ? asObject(part[type]) : part;
   if (hasErrorField(fields) || typeof fields['errorText'] === 'string') return true;
   if (FAILED_STATES.includes(fields['state'])) return true;

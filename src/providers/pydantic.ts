@@ -1,7 +1,12 @@
 /**
- * Translates parts of Pydantic AI into layouts that the other readers know. Source: pydantic_ai/messages.py of pydantic-ai 2.82.
+ * Translates parts of Pydantic AI into layouts that the other readers know. Source: pydantic_ai/messages.py of pydantic-ai 2.85.
  */
-import { isPydanticFile, isPydanticPart, pydanticText } from '../messages/part-types.ts';
+import {
+  isPydanticFailure,
+  isPydanticFile,
+  isPydanticPart,
+  pydanticText,
+} from '../messages/part-types.ts';
 import { PAIR_RULES, PartRole } from '../messages/tool-parts.ts';
 import { isObject, memberText, objectOf, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
@@ -17,13 +22,14 @@ export function fromPydantic(part: StoredPart): StoredPart {
   switch (kind) {
     case 'tool-return':
     case 'builtin-tool-return':
-      return toolReturn(value, outputText(part), (value['outcome'] ?? 'success') !== 'success');
+      return toolReturn(value, outputText(part), isPydanticFailure(value));
     case 'retry-prompt':
     case 'retry-feedback':
       return retry(part);
     case 'system-prompt':
-    case 'instruction-delta':
       return message('system', content);
+    case 'instruction-delta':
+      return message(isOfOperator(value) ? 'system' : 'user', content);
     case 'text':
     case 'file':
       return message('assistant', content);
@@ -40,6 +46,13 @@ export function fromPydantic(part: StoredPart): StoredPart {
       // User prompts, capabilities and future kinds. Records of the framework's own state have no content.
       return message('user', content);
   }
+}
+
+/** Instructions of another source, such as an untrusted MCP server, must not get the system's voice. */
+function isOfOperator(value: JsonObject): boolean {
+  const source = objectOf(value, 'source') ?? {};
+  const authority = source['authority'] ?? source['source_kind'] ?? value['authority'];
+  return (authority ?? 'operator') === 'operator';
 }
 
 function message(role: string, content: unknown): StoredPart {

@@ -70,6 +70,11 @@ export function innerMessage(part: StoredPart): { role?: string; parts: StoredPa
   return { ...(role !== '' && { role }), parts: content.map(partOf) };
 }
 
+/** The parts as they are stored, in whatever layout. */
+export function rawPartsOf(row: MessageRow): JsonObject[] {
+  return JSON.parse(textOf(row.bytes, row.partsStart, row.partsEnd));
+}
+
 export function metadataOf(row: MessageRow): JsonObject {
   return asObject(JSON.parse(textOf(row.bytes, row.metadataStart, row.metadataEnd)));
 }

@@ -31,7 +31,7 @@ import { RequestFiles, retype, type Slot } from './request-files.ts';
 import type { ShownElement } from './result-notes.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { joinPassages } from './spelling/passages.ts';
-import { innerMessage, metadataOf, partAt, roleOf, speakerOf } from './stored-parts.ts';
+import { innerMessage, metadataOf, partAt, rawPartsOf, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 import { isHosted, NO_STEPS, sawUiSteps, uiSteps, withoutLostItems } from './ui-steps.ts';
@@ -165,7 +165,7 @@ export class TurnBuilder {
       if (shown?.has(part.index) === false) this.skipPart(part);
       else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
-    if (metadata !== null && change === null && isForOneTurn(metadata)) this.expireTouched();
+    if (metadata !== null && change === null && isForOneTurn(rawPartsOf(row), metadata)) this.expireTouched();
     if (this.dialect.keepsSpelling === true) this.addSource(message, element);
     if (hasSteps) this.isPlain = false;
     if (this.isPlain && seq > 0 && row.roleKind === RoleKind.user && !isSameAppend) this.markQuestion(seq);

@@ -91,7 +91,11 @@ function render(turns: readonly Turn[], sent: Sent): Rendering {
 }
 
 function userPart(item: Content): string {
-  if (item.type === 'text') return textPart(item.text);
+  if (item.type === 'text') {
+    // Such as `speechMetadata`, which names the speaker of the text.
+    const hasDetails = Object.keys(nativeOf(item)?.value ?? {}).length > 1;
+    return (hasDetails ? ownPart(item) : null) ?? textPart(item.text);
+  }
   return ownPart(item) ?? filePart(item) ?? textPart(fileText(item) ?? mediaNote(item));
 }
 

@@ -4,6 +4,7 @@
  * model that accepts it.
  */
 import { asObject } from '../../base/json.ts';
+import { isPydanticPart } from '../../messages/part-types.ts';
 import { readContent } from '../content.ts';
 import { OPENING, isClientCall, textContent } from '../conversation.ts';
 import type { SystemChange, Turn } from '../conversation.ts';
@@ -23,7 +24,9 @@ export function fieldsIn(format: string, metadata: JsonObject): JsonObject {
 }
 
 /** Whether the model reads a system message only until the user's next message. */
-export function isForOneTurn(metadata: JsonObject): boolean {
+export function isForOneTurn(parts: readonly JsonObject[], metadata: JsonObject): boolean {
+  const isScoped = (part: JsonObject) => isPydanticPart(part) && part['scope'] === 'request';
+  if (parts.length > 0 && parts.every(isScoped)) return true;
   const { anthropic } = asObject(fieldsIn('ai-sdk', metadata)['providerOptions']);
   const clearAt = fieldsIn('anthropic', metadata)['clear_at'] ?? asObject(anthropic)['clearAt'];
   return clearAt === ONE_TURN;
