@@ -164,7 +164,7 @@ describe('skip_parts', () => {
   });
 
   it('keeps a pair that reaches into the newest turn, and one whose partner is of another kind', () => {
-    const rows = created({ tokenBudget: 110, policy: skipping({ targetRatio: 0.7 }) });
+    const rows = created({ tokenBudget: 110, policy: skipping({ targetRatio: 0.7, skipKinds: ['tool_', 'reasoning'] }) });
     const other = { type: 'function_call_output', call_id: 'b' };
     rows.run(append([assistant(call('a')), assistant(call('b')), message('tool', [other]), assistant(reasoning, text()), user(), tool('a'), assistant()]));
     assert.equal(rows.shown(), '1,2,3,4[1],5,6,7');
@@ -233,7 +233,7 @@ describe('skip_parts', () => {
   it('goes by the beginning of a type, and spares the system prompt and a replacement', () => {
     const rows = created({ tokenBudget: 200, policy: skipping({ targetRatio: 0.7 }) }, [message('system', [text(), reasoning])]);
     rows.run(compact([assistant(text(), reasoning)], { keepFromSeq: 1 }));
-    rows.run(append([assistant({ type: 'server_tool_use' }, { type: 'tooltip' }), user(81)]));
+    rows.run(append([assistant({ type: 'my_tool' }, { type: 'tooltip' }), user(81)]));
     assert.equal(rows.shown(), 'r0,1,2[0],3');
   });
 
