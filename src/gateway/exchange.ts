@@ -11,7 +11,7 @@ import { assertWaiting, type GatewayParts } from './parts.ts';
 import { StoreWait } from './store-wait.ts';
 import { CHARS_PER_TOKEN, sizeKeyOf } from './plan/budgets.ts';
 import { cutAlone } from './prompts/cut-alone.ts';
-import { LOST_TASK_WARNING } from './prompts/lost-task.ts';
+import { leftOutError } from './prompts/unanswered-messages.ts';
 import { eventText } from './relay/event-relay.ts';
 import { STREAM_HEADERS } from './relay/program-stream.ts';
 import type { Relayed } from './relay/relay.ts';
@@ -143,7 +143,6 @@ export class Exchange {
     const response = protocol.responseOf(await conversation.answerEndingWith(last));
     this.#stored.headers['idempotent-replayed'] = 'true';
     if (receiptOf(last)?.isCut) this.#stored.headers['fastpaca-cut'] = 'true';
-    if (receiptOf(last)?.mayLackTask) this.#stored.headers['fastpaca-warning'] = LOST_TASK_WARNING;
     if (protocol.isStreamed(body.fields)) {
       const events = protocol.eventsOf(response, body.fields);
       this.#respond(200, STREAM_HEADERS).end(events.map(eventText).join(''));
@@ -152,8 +151,11 @@ export class Exchange {
     }
   }
 
+  /** Every attempt of every API leaves here. */
   #send(): Promise<UpstreamAnswer | ApiError> {
     const { protocol, body } = this.#call;
+    const error = leftOutError(this.#call);
+    if (error !== undefined) return Promise.resolve(error);
     return this.#parts.sender.send(this.#call, {
       path: protocol.path,
       vendor: protocol,
@@ -167,7 +169,6 @@ export class Exchange {
 
   #respond(status: number, headers: OutgoingHttpHeaders) {
     if (this.#call.body.isPartial) this.#stored.headers['fastpaca-cut'] = 'true';
-    if (this.#call.body.mayLackTask) this.#stored.headers['fastpaca-warning'] = LOST_TASK_WARNING;
     return this.#call.respond(status, { ...headers, ...this.#stored.headers });
   }
 }

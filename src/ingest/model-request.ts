@@ -47,8 +47,6 @@ export class ModelRequest extends ModelBody implements RequestParts {
   readonly messageBytes: number;
   /** The upstream gets only a part of the history. */
   isCut = false;
-  /** That part lacks a message that may be an agent's task. */
-  mayLackTask = false;
   readonly #member: string;
   /** The memory of the request as it came. */
   readonly #bytes: number;
@@ -110,6 +108,11 @@ export class ModelRequest extends ModelBody implements RequestParts {
   /** The same before `omit`. */
   get chosenJson(): Buffer {
     return this.#replacement ?? this.#list;
+  }
+
+  /** The upstream gets other messages than the program sent, whether or not they are a cut. */
+  get isReplaced(): boolean {
+    return this.#replacement !== null;
   }
 
   /** The upstream gets a cut, or messages with omissions. */

@@ -1,16 +1,32 @@
 /**
- * Directives: messages that change the model's settings or tools for the rest of a conversation.
- * They outlast cuts, and are no part of the system prompt.
+ * Directives: messages that change the model's tools, capabilities or settings for the rest of a
+ * conversation. They outlast cuts (must-keep.ts), and are no part of the system prompt.
  * Apply reads these rules, so a change of them needs a new command format.
  */
 import { asObject, isObject, type JsonObject } from '../base/json.ts';
+import { asTyped } from './native-parts.ts';
+import { partType } from './part-types.ts';
 import { speakerNamed } from './roles.ts';
 
-/** Anthropic's blocks, and an item of OpenAI's Responses API. */
+/** Anthropic's and Bedrock's blocks, and an item of OpenAI's Responses API. */
 const TOOL_CHANGES: readonly unknown[] = ['tool_addition', 'tool_removal', 'additional_tools'];
+/**
+ * Records from which Pydantic AI derives its tools and capabilities. Its records of instructions
+ * and model settings are not among them: it writes those again if the history lacks them.
+ */
+const PYDANTIC_CHANGES: readonly unknown[] = ['tool-availability-delta', 'capability-load-delta'];
+/** The `tool_kind` of the results by which a model of Pydantic AI has loaded tools. */
+export const LOADING_TOOLS: readonly string[] = ['capability-load', 'tool-search'];
 const CONFIGURATION = 'configuration_update';
+/** Settings with one value, which the next value replaces. Any other field may add up. */
+const SINGLE_VALUES = [
+  'reasoning.effort',
+  'text.format',
+  'output_config.effort',
+  'output_config.format',
+];
 
-interface Message {
+export interface DirectiveMessage {
   readonly role: string;
   readonly parts: readonly JsonObject[];
   /** A stored message has its spelling here, and one of a request in `spelt`. */
@@ -19,59 +35,73 @@ interface Message {
 }
 
 export interface SettingChange {
-  /** A later change with the same subject supersedes it. */
   readonly subject: string;
   readonly value?: unknown;
-  readonly isOfTools?: true;
+  /**
+   * The changes of one subject that stay in force. `ends` are the oldest and the newest of equal
+   * changes of tools: a removal between them may name the tool that the oldest has defined.
+   */
+  readonly stays: 'newest' | 'ends' | 'all';
 }
 
 export function isDirectiveKind(kind: unknown): boolean {
-  return kind === CONFIGURATION || TOOL_CHANGES.includes(kind);
+  return kind === CONFIGURATION || TOOL_CHANGES.includes(kind) || PYDANTIC_CHANGES.includes(kind);
 }
 
-export function isDirective(message: Message): boolean {
+export function isDirective(message: DirectiveMessage): boolean {
   return settingChanges(message).length > 0;
 }
 
-export function settingChanges({ role, parts, metadata, spelt }: Message): SettingChange[] {
-  const changes = parts.filter(({ type }) => isDirectiveKind(type)).flatMap(changesOfPart);
+export function settingChanges(message: DirectiveMessage): SettingChange[] {
+  const { role, parts, metadata, spelt } = message;
+  const changes = parts.flatMap(changesOfPart);
   if (speakerNamed(role) !== 'system') return changes;
   const { output_config, tools } =
     spelt?.message ?? asObject(asObject(metadata?.['fastpaca_spelling'])['message']);
-  if (Array.isArray(tools)) changes.push({ subject: JSON.stringify(tools), isOfTools: true });
+  if (Array.isArray(tools)) changes.push({ subject: JSON.stringify(tools), stays: 'ends' });
   return [...changes, ...changesOfGroups({ output_config })];
 }
 
 function changesOfPart(part: JsonObject): SettingChange[] {
-  const { type, tool, tools } = part;
-  if (type === CONFIGURATION) return changesOfGroups(part);
-  return [{ subject: JSON.stringify([type, tool ?? tools]), isOfTools: true }];
+  const kind = partType(part);
+  if (kind === CONFIGURATION) {
+    const { type: _type, id: _id, ...groups } = part;
+    return changesOfGroups(groups);
+  }
+  if (TOOL_CHANGES.includes(kind)) {
+    const { tool, tools } = asTyped(part) ?? part;
+    return [{ subject: JSON.stringify([kind, tool ?? tools]), stays: 'ends' }];
+  }
+  const isLoad = kind === 'tool-return' && LOADING_TOOLS.some((name) => name === part['tool_kind']);
+  if (!isLoad && !PYDANTIC_CHANGES.includes(kind)) return [];
+  return [{ subject: JSON.stringify(part), stays: 'all' }];
 }
 
 /** `{"reasoning":{"effort":"low"}}` has the subject `reasoning.effort`. */
 function changesOfGroups(groups: JsonObject): SettingChange[] {
-  return Object.entries(groups).flatMap(([group, settings]) => {
-    if (!isObject(settings)) return [];
-    // A null may leave the setting as it is, so it supersedes no value.
-    return Object.entries(settings).map(([name, value]) => ({
-      subject: `${group}.${name}${value === null ? ' null' : ''}`,
-      value,
-    }));
+  return Object.entries(groups).flatMap(([group, settings]): SettingChange[] => {
+    if (settings == null) return [];
+    if (!isObject(settings)) return [{ subject: group, value: settings, stays: 'all' }];
+    return Object.entries(settings).map(([name, value]) => {
+      const subject = `${group}.${name}`;
+      // A null may leave the setting as it is, so it supersedes no value.
+      if (value === null) return { subject: `${subject} null`, value, stays: 'newest' };
+      return { subject, value, stays: SINGLE_VALUES.includes(subject) ? 'newest' : 'all' };
+    });
   });
 }
 
-/**
- * The places of the directives that still count, ascending: the newest of each subject. The oldest
- * of equal changes of tools stays too, because a removal may name the tool that it has defined.
- */
-export function directivesInForce(messages: Iterable<readonly [number, Message]>): number[] {
+/** The places of the directives that no later one provably replaces, ascending. */
+export function directivesInForce(
+  messages: Iterable<readonly [number, DirectiveMessage]>,
+): number[] {
   const newest = new Map<string, number>();
-  const oldest: number[] = [];
+  const older: number[] = [];
   for (const [place, message] of messages) {
-    for (const { subject, isOfTools } of settingChanges(message)) {
-      if (isOfTools && !newest.has(subject)) oldest.push(place);
+    for (const { subject, stays } of settingChanges(message)) {
+      if (stays === 'all' || (stays === 'ends' && !newest.has(subject))) older.push(place);
       newest.set(subject, place);
     }
   }
-  return [...new Set([...oldest, ...newest.values()])].toSorted((a, b) => a - b);
+  return [...new Set([...older, ...newest.values()])].toSorted((a, b) => a - b);
 }

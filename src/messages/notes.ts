@@ -3,5 +3,8 @@ export const NOTES = {
   opening: '[The conversation shown begins with the assistant.]',
   filler: '[No answer was recorded.]',
   gap: '[Messages are left out here.]',
+  orphan: '[tool result without its call]',
+  later: '[result of a background call]',
+  running: '[The call is still running.]',
   mask: '[This older tool result is no longer shown.]',
 } as const;

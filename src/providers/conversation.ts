@@ -24,6 +24,14 @@ interface TextContent {
   readonly isChanged?: true;
   /** It is the JSON of an unknown part of this format, and goes as that part. */
   readonly isPart?: true;
+  /** It stands for a later result of a background call. A format that has such results sends the result. */
+  readonly later?: LaterResult;
+}
+
+/** `call` has only this result. `after`: the call was asynchronous, or its first result said that it is running. */
+export interface LaterResult {
+  readonly call: Call;
+  readonly after: 'async' | 'running';
 }
 
 /** An image, a document or a recording. One of `data`, `url` and `fileIds` is not empty. */

@@ -2,6 +2,8 @@
  * Reads name, input and output of calls and results from stored parts. Which part is a call or a result, and its id, is
  * decided when it is appended (src/messages/tool-parts.ts).
  */
+import { isAsyncCall } from '../messages/must-keep.ts';
+import { NOTES } from '../messages/notes.ts';
 import { FILE_BLOCK } from '../messages/part-types.ts';
 import { INPUT_FIELDS, isUiTool, NESTING, OUTPUT_FIELDS, toolNameOf } from '../messages/tool-parts.ts';
 import { isBlank, mediaNote, movedNote, textContent } from './conversation.ts';
@@ -197,6 +199,7 @@ const EMPTY = '(empty result)';
 export function outcomeOf(call: Call): Output {
   const { outputs } = call;
   const [first, ...more] = outputs;
+  if (first === undefined && isAsyncCall(call.part.value)) return { form: 'text', text: NOTES.running, failed: false };
   if (first === undefined) return call.decision?.approved === false ? { form: 'denied', reason: call.decision.reason } : UNANSWERED;
   if (more.length === 0) return first.form === 'text' && isBlank(first.text) ? { ...first, text: EMPTY } : first;
   const content = outputs.flatMap(contentOf);

@@ -3,6 +3,7 @@
  *
  * 1. Calls and reasoning belong to the assistant, results to their call, and all else to the role of its message.
  * 2. A result belongs to the step that the log paired it with (src/messages/call-pairs.ts). If the window lacks its call, it becomes text.
+ *    A later result of a background call (src/messages/must-keep.ts) keeps its place instead, in a turn of the user.
  * 3. Calls share a turn while none of them is answered: parallel calls, in one message or in several. Text that follows an
  *    answer in the same message begins a turn, as does an AI SDK `step-start`.
  * 4. A call that the provider runs itself keeps its result in the answer. If the conversation goes on without that result, it
@@ -12,11 +13,13 @@
  */
 import { isDirective } from '../messages/directives.ts';
 import { fitsWithoutId } from '../messages/call-pairs.ts';
+import { isAsyncCall, isRunningResult } from '../messages/must-keep.ts';
+import { NOTES } from '../messages/notes.ts';
 import { speakerNamed, type Speaker } from '../messages/roles.ts';
 import { NO_ID } from '../messages/tool-parts.ts';
 import { PartRole, RoleKind, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Content, LaterResult, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../messages/dialects.ts';
 import { ownPartsOf } from './formats/own-blocks.ts';
@@ -33,7 +36,7 @@ import { SignedThinking } from './signed-thinking.ts';
 import { joinPassages } from './spelling/passages.ts';
 import { innerMessage, metadataOf, partAt, rawPartsOf, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
-import { decisionOf, readCall, readOutput } from './tools.ts';
+import { decisionOf, readCall, readOutput, resultText } from './tools.ts';
 import { isHosted, NO_STEPS, sawUiSteps, uiSteps, withoutLostItems } from './ui-steps.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement & {
@@ -413,9 +416,11 @@ export class TurnBuilder {
       this.isStale ||= this.firstUnsettled > 0;
       this.isMended = true;
       this.thinking.alter();
-      this.userTurn().content.push(textContent(`[tool result without its call] ${part.text}`));
+      this.userTurn().content.push(textContent(`${NOTES.orphan} ${part.text}`));
       return;
     }
+    const after = this.backgroundOf(call);
+    if (after !== null) return this.addLaterResult(call, part, after);
     this.isStale ||= call.turn.number < this.firstUnsettled;
     if (part.kind === 'text' && part.callId === NO_ID && message.speaker === 'tool') message.answered = call;
     call.results.push(part);
@@ -429,6 +434,26 @@ export class TurnBuilder {
     if (message.speaker === 'assistant' || call.results.length > 1) this.thinking.alter();
     this.thinking.outdate({ turn: call.turn.number + 1 });
     call.turn.state = 'closed';
+  }
+
+  /** Null if a result of this call belongs directly behind it. */
+  private backgroundOf({ results: [first], part, turn }: Call): LaterResult['after'] | null {
+    if (first !== undefined && isRunningResult(first.value)) return 'running';
+    return isAsyncCall(part.value) && turn !== this.turns.at(-1) ? 'async' : null;
+  }
+
+  private addLaterResult(call: Call, result: StoredPart, after: LaterResult['after']): void {
+    this.isPlain = false;
+    this.isMended ||= call.id !== call.storedId;
+    // Results for the newest answer may still follow. One passage keeps them all in their order.
+    const at = this.turns.findLastIndex(({ role }) => role === 'assistant');
+    const answer = this.turns[at];
+    const awaits = (item: AssistantItem): boolean => isClientCall(item) && isOpen(item) && !isAsyncCall(item.part.value);
+    if (answer?.role === 'assistant' && answer.items.some(awaits)) for (const turn of this.turns.slice(at)) this.touched.add(turn);
+    const output = readOutput(result, this.format.ownBlocksOf?.(result));
+    const state = isRunningResult(result.value) ? ', still running' : output.form !== 'denied' && output.failed ? ', failed' : '';
+    const text = `${NOTES.later} ${call.name} (${call.id}${state}): ${resultText(output, () => false)}`;
+    this.userTurn().content.push({ ...textContent(text), later: { call: { ...call, results: [result], outputs: [output] }, after } });
   }
 
   private callOf({ links, place }: Message, { index, callId }: MessagePart): Answered<Call> | undefined {

@@ -15,6 +15,7 @@ import { removeMessage, replaceMessage, rewind, versionWith } from './edit-messa
 import type { Changed } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseMessage } from './erase-messages.ts';
 import { editAt } from '../records/window-history.ts';
+import { withKeptSince } from '../window/find-kept.ts';
 import { isOfModel } from '../window/floor.ts';
 import { withAuthorsOfRewound } from './people/original-authors.ts';
 import { isAnothersKey } from './people/keys-of-others.ts';
@@ -164,7 +165,7 @@ export function edit(tx: Transaction, command: CommandOf<'edit'>): Reply {
   if (changed === null && !(erases && new Removals(rows, context).versionOf(seq) > 0)) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   if (erases) eraseMessage(tx, seq);
   if (changed === 'content') {
-    const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header });
+    const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header, written: message === null ? [] : [message] });
     return cut.ok ? reply() : cut;
   }
   // A cut may be due, for example after new settings. It waits for the next message.
@@ -199,13 +200,16 @@ export function patchMessage(tx: Transaction, command: CommandOf<'patch_message'
 interface Added {
   /** The header before the command, or after it has changed only metadata. */
   readonly before: ContextHeader;
+  /** The new content of an edit. */
+  readonly written?: readonly NewMessage[];
   /** All messages of the answer; `placed` is empty unless some were there before. */
   readonly answered?: { readonly messages: readonly NewMessage[]; readonly firstVersion: number; readonly placed: readonly Placed[] };
 }
 
-function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered }: Added): Reply {
+function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered, written }: Added): Reply {
   const target = tx.target();
-  const { rows, context, header, config, stampMs } = target;
+  const { rows, context, config, stampMs } = target;
+  const header = withKeptSince(target.header, written ?? answered?.messages ?? messages, target.format);
   const writes: Write[] = [];
   const growth = new WindowGrowth(header);
   const calls = new CallTracker(rows, target, header.removedCount > 0 ? new Removals(rows, context) : null);
@@ -318,8 +322,11 @@ class WindowGrowth {
   readonly #excluded: number[] = [];
   readonly #strippedBefore: number;
   readonly #removedCount: number;
+  /** A result whose call has left stays, and is sent as text. */
+  readonly #keepsLate: boolean;
 
-  constructor({ window, leadingSeq, removedCount }: ContextHeader) {
+  constructor({ window, leadingSeq, removedCount, keptSince }: ContextHeader) {
+    this.#keepsLate = keptSince !== undefined;
     this.#window = window;
     this.#removedCount = removedCount;
     this.leadingSeq = leadingSeq;
@@ -332,7 +339,7 @@ class WindowGrowth {
     if (this.leadingSeq === seq - 1 && extendsSystemPrompt(message, seq - this.#removedCount)) this.leadingSeq = seq;
     const calls = links.flatMap(({ target }) => (target === seq ? [] : [target]));
     // A call must not be in the window without its results, nor they without it.
-    if (calls.some((call) => !this.#holds(call))) {
+    if (!this.#keepsLate && calls.some((call) => !this.#holds(call))) {
       if (!calls.some((call) => this.#holds(call))) {
         this.#excluded.push(seq);
         return;

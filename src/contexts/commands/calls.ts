@@ -101,10 +101,12 @@ function keepTasks(tx: Transaction): void {
   const { header } = tx.target();
   const next = header.version + 1;
   const lacksOrder = tx.has('taskOrder') && header.taskOrderSince === undefined;
-  if (header.tasksSince !== undefined && !lacksOrder) return;
+  const lacksKept = tx.has('keptByCuts') && header.keptSince === undefined;
+  if (header.tasksSince !== undefined && !lacksOrder && !lacksKept) return;
   const since = {
     tasksSince: header.tasksSince ?? next,
     ...(lacksOrder && { taskOrderSince: next }),
+    ...(lacksKept && { keptSince: next }),
   };
   tx.storeHeader({ ...header, ...since });
 }

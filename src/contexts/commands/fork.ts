@@ -22,6 +22,7 @@ import type { Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
+import { withKeptSince } from '../window/find-kept.ts';
 import { readWindow, RowSource } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
@@ -108,6 +109,7 @@ class Copying {
 
   add(row: MessageRow): void {
     if (this.#isCutDue) this.#compact();
+    this.#header = withKeptSince(this.#header, [messageOf(row)], this.#target.format);
     const { context } = this.#target;
     const { window } = this.#header;
     const lastSeq = this.#header.lastSeq + 1;

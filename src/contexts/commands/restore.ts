@@ -233,20 +233,27 @@ function isKnownIn(format: number, { ownership }: ContextConfig): boolean {
   return hasRule(format, predatesRooms(ownership) ? 'ownership' : 'roomOwners');
 }
 
-function validHeader(header: ContextHeader, format: number): boolean {
-  // Older replicas cannot decode a header with these fields and refuse the step, so newer replicas
-  // must refuse it too.
+/**
+ * Older replicas cannot decode a header with newer fields and refuse the step, so newer replicas
+ * must refuse it too.
+ */
+function hasKnownFields(header: ContextHeader, format: number): boolean {
   if (
     (header.hasOwnId ?? header.copiedSeq ?? header.warmedAt ?? header.tasksSince) !== undefined &&
     !hasRule(format, 'restoredBranches')
   )
     return false;
-  if (header.lost !== undefined || !hasKnownRuns(header.window, format)) return false;
+  if (!hasKnownRuns(header.window, format)) return false;
   if (
     (header.salvagedVersion ?? header.changeIndex ?? header.taskOrderSince) !== undefined &&
     !hasRule(format, 'restoredTaskOrder')
   )
     return false;
+  return header.keptSince === undefined || hasRule(format, 'keptByCuts');
+}
+
+function validHeader(header: ContextHeader, format: number): boolean {
+  if (!hasKnownFields(header, format) || header.lost !== undefined) return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
   if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)
     return false;

@@ -205,6 +205,8 @@ const OPTIONAL_FIELDS = {
   tasksSince: [17, UINT],
   /** The first version whose tasks leave in order (tasks.ts). The first turn of POSITION_FORMAT sets it. */
   taskOrderSince: [27, UINT],
+  /** The first version whose cuts follow src/messages/must-keep.ts (window/find-kept.ts). Needs CHOICE_FORMAT. */
+  keptSince: [31, UINT],
   /** See src/messages/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it. */
   checksumKey: [18, STRING],
   /** Needs POSITION_FORMAT. */

@@ -149,6 +149,8 @@ const FIRST_FORMAT = {
   skipAllTools: CHOICE_FORMAT,
   /** An edit counts only the messages that it affects, however large its unit (window/recount.ts). */
   localRecounts: CHOICE_FORMAT,
+  /** Cuts keep open calls, directives and an agent's task (src/messages/must-keep.ts). */
+  keptByCuts: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

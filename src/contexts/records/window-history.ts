@@ -218,12 +218,14 @@ export interface TaskRules {
   readonly keepsTasks?: boolean;
   /** Tasks are those of window/tasks.ts, and not those of command format 8. */
   readonly hasTaskOrder?: boolean;
+  /** See window/find-kept.ts. */
+  readonly hasKept?: boolean;
 }
 
 /** The rules for the window at `version`; by default, for the next one. */
-export function taskRules({ tasksSince, taskOrderSince }: ContextHeader, version = Number.POSITIVE_INFINITY): TaskRules {
+export function taskRules({ tasksSince, taskOrderSince, keptSince }: ContextHeader, version = Number.POSITIVE_INFINITY): TaskRules {
   const holds = (since: number | undefined) => since !== undefined && version >= since;
-  return { keepsTasks: holds(tasksSince), hasTaskOrder: holds(taskOrderSince) };
+  return { keepsTasks: holds(tasksSince), hasTaskOrder: holds(taskOrderSince), hasKept: holds(keptSince) };
 }
 
 function rulesSince({ rules }: ContextHeader): number {

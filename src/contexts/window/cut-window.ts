@@ -19,7 +19,7 @@ import { SPARES_DIRECTIVES } from './pairs.ts';
 import { takesSummaries } from './summary-ranges.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind, TaskRules } from '../records/window-history.ts';
-import { readWindow } from './window-items.ts';
+import { joinUnits, readWindow } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, summaryPlace, withReduced, withShrink, withSummary } from '../records/window-state.ts';
 import type { Reduced, Stripped, WindowState } from '../records/window-state.ts';
@@ -97,6 +97,7 @@ export function cutWindow(input: CutInput): CutWindow {
   let window = withShrink(stored, { resultTokensMax: policy.savings?.resultTokensMax ?? 0 });
   if (window.shrink?.resultTokensMax !== stored.shrink?.resultTokensMax) show(items, window, leadingSeq);
   const late = removeJoined(items, input.late);
+  if (first.kept !== undefined) joinUnits(items, 'first');
   const pinnedThrough = policy.pin ? leadingSeq : -1;
   const unitsOf = (through: number): UnitSet => {
     const set = new UnitSet(items, through, hasFloor ? floorIn(items) : null);
@@ -163,10 +164,12 @@ export function cutWindow(input: CutInput): CutWindow {
 }
 
 /** The window after one more run of skip_parts; the items are shown by it. */
-function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks, skipsAllTools }: CutInput, window: WindowState, units: UnitSet): WindowState {
+function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks, hasKept, skipsAllTools }: CutInput, window: WindowState, units: UnitSet): WindowState {
   const { items } = units;
   const { skipKinds, savings } = config.policy;
-  const before = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
+  const turnStart = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
+  // A run has no exceptions, so it ends before the first call that must stay.
+  const before = Math.min(turnStart, units.firstKeptCall);
   let next = window;
   let kinds = skipKinds;
   if (savings?.mask === true) {
@@ -174,7 +177,7 @@ function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks, skipsAllTool
     next = withShrink(window, { maskedBefore, keepTools: savings.keepTools });
     kinds = skipKinds.filter((kind) => !namesTools(kind));
   }
-  if (keepsTasks === true) kinds = [SPARES_DIRECTIVES, ...kinds];
+  if (keepsTasks === true || hasKept === true) kinds = [SPARES_DIRECTIVES, ...kinds];
   const tools = skipsAllTools === true && kinds.includes('tool') && { allTools: true };
   next = { ...next, stripped: addRun({ before, through: lastSeq, kinds, ...tools }, window.stripped, items, leadingSeq) };
   if (next.shrink !== undefined || next.reduced !== undefined) show(items, next, leadingSeq);
@@ -261,8 +264,8 @@ function read({ source, window, lastSeq, leadingSeq }: CutInput, first: FirstMes
   if (firstSeq === 0) return { items: readWindow(source, window, lastSeq), window, clipped: false };
   const pinned = window.pinned.filter((seq) => seq <= leadingSeq);
   forEachSeq(gaps(window.excluded, window.firstSeq, leadingSeq + 1), (seq) => pinned.push(seq));
-  const staying = [...first.seqs, ...(first.directives ?? [])].filter((seq) => seq > leadingSeq && seq < firstSeq);
-  pinned.push(...staying.toSorted((a, b) => a - b));
+  const staying = [...first.seqs, ...(first.kept ?? first.directives ?? [])].filter((seq) => seq > leadingSeq && seq < firstSeq);
+  pinned.push(...(first.kept === undefined ? staying : [...new Set(staying)]).toSorted((a, b) => a - b));
   const clipped: WindowState = { ...window, firstSeq, pinned, excluded: within(window.excluded, firstSeq, lastSeq + 1) };
   const items = readWindow(source, clipped, lastSeq);
   const newest = items.at(-1)?.unit;

@@ -11,15 +11,17 @@
  * message's seq, so that the rules before it are not mistaken for a task once it has left.
  */
 import { textOf } from '../../base/codec.ts';
+import { listIn, parseOr } from '../../base/json.ts';
+import { guessOutputs, openingOf } from '../../messages/agent-outputs.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
-import { findDirectives } from './find-directives.ts';
+import { findEarlierDirectives, findKept } from './find-kept.ts';
 import { isOfModel } from './floor.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { withoutGuessedOutputs } from './guessed-outputs.ts';
-import { loneTaskMax, TASKS_SHARE } from './tasks.ts';
+import { AGENT_TASK_SHARE, loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
 /** Pinned first messages take at most this share of the budget, and of the policy's `limit`. */
@@ -40,7 +42,11 @@ export interface FirstMessages {
   readonly tasks?: readonly number[];
   /** User messages from this seq on are tasks, pinned or not. Absent without `hasTaskOrder`. */
   readonly tasksFrom?: number;
-  /** Seqs of the directives (find-directives.ts), ascending. They stay under any policy. */
+  /** Seqs of the user's messages that are no tasks, but outputs of an agent. */
+  readonly outputs?: ReadonlySet<number>;
+  /** Seqs of the messages that stay under any policy (find-kept.ts). Absent without `hasKept`. */
+  readonly kept?: readonly number[];
+  /** In place of `kept` before `keptSince`. */
   readonly directives?: readonly number[];
 }
 
@@ -57,13 +63,14 @@ export interface FirstMessagesInput extends TaskRules {
 }
 
 /**
- * Finds the messages to pin: the first messages and, if the context keeps tasks, also its tasks and
- * directives. Finding those two reads the whole window.
+ * Finds the messages to pin: the first messages and, if the context keeps them, also its tasks, open
+ * calls and directives. Finding those reads the whole window.
  */
 export function findPinned(source: RowSource, input: FirstMessagesInput): FirstMessages {
-  if (input.keepsTasks !== true) return findFirstMessages(source, input);
-  const directives = findDirectives(source, input.window, input.lastSeq);
-  return { ...findWithTasks(source, input), directives };
+  const { keepsTasks = false, hasKept = false } = input;
+  const first = keepsTasks ? findWithTasks(source, input) : findFirstMessages(source, input);
+  if (hasKept) return { ...first, kept: findKept(source, input) };
+  return keepsTasks ? { ...first, directives: findEarlierDirectives(source, input) } : first;
 }
 
 function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessages {
@@ -76,30 +83,90 @@ function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessa
   const lastFirst = messages.findLast(({ seq }) => seq < first.end)?.seq ?? 0;
   const end = Math.min(first.end, Math.max(lastFirst, window.firstMessagesEnd ?? 0));
   const seqs = first.seqs.filter((seq) => seq < end);
-  const tasks: number[] = [];
-  const pinned = { ...first, end, seqs, tasks, ...(hasTaskOrder && { tasksFrom: end }) };
+  const pinned = { ...first, end, seqs, tasks: [], ...(hasTaskOrder && { tasksFrom: end }) };
   if (!pinsTasks) return pinned;
 
-  const counted = (budget * CALIBRATION_ONE) / cost.calibration;
-  let room = TASKS_SHARE * (counted - promptTokens - first.tokens);
+  const left = (budget * CALIBRATION_ONE) / cost.calibration - promptTokens;
+  const room = TASKS_SHARE * (left - first.tokens);
   const later = messages.filter(({ seq }) => seq >= first.end);
-  const floor = [later.at(-1), later.findLast(({ isRemark }) => !isRemark)];
-  const countMax = Math.min(TASKS_MAX, Math.floor(policy.limit * SHARE_MAX));
-  const candidates = hasTaskOrder ? later : withoutGuessedOutputs(later, { room, hasTools });
-  for (const task of candidates.toReversed()) {
+  const firstTask = messages.find(({ seq }) => seq === end && seq < first.end);
+  const limits = {
+    room,
+    countMax: Math.min(TASKS_MAX, Math.floor(policy.limit * SHARE_MAX)),
+    floor: [later.at(-1), later.findLast(({ isRemark }) => !isRemark)],
+    firstSeq: first.seqs.includes(end) ? end : undefined,
+  };
+  if (input.hasKept !== true) {
+    const candidates = hasTaskOrder ? later : withoutGuessedOutputs(later, { room, hasTools });
+    return { ...pinned, tasks: newestTasks(candidates, limits) };
+  }
+  const outputs = outputsAmong(later, { firstTask, hasTools });
+  const candidates = later.filter(({ seq }) => !outputs.has(seq));
+  const tasks = newestTasks(candidates, limits);
+  const task = agentTask(later, outputs, firstTask);
+  if (task !== undefined && !tasks.includes(task.seq) && task.tokens <= AGENT_TASK_SHARE * left)
+    tasks.push(task.seq);
+  return { ...pinned, tasks, outputs };
+}
+
+/** The newest task, if outputs follow it. */
+function agentTask(
+  later: readonly UserMessage[],
+  outputs: ReadonlySet<number>,
+  firstTask: UserMessage | undefined,
+): UserMessage | undefined {
+  if (!outputs.has(later.at(-1)?.seq ?? 0)) return undefined;
+  return later.findLast(({ seq }) => !outputs.has(seq)) ?? firstTask;
+}
+
+interface UserMessage {
+  readonly seq: number;
+  readonly tokens: number;
+  readonly isRemark: boolean;
+  readonly partsJson: () => string;
+}
+
+interface TaskLimits {
+  readonly room: number;
+  readonly countMax: number;
+  /** Messages that stay without a pin. */
+  readonly floor: readonly (UserMessage | undefined)[];
+  /** The first task, if it fits the share of the first messages. */
+  readonly firstSeq: number | undefined;
+}
+
+/** The seqs of the newest tasks within the limits, ascending. */
+function newestTasks(later: readonly UserMessage[], limits: TaskLimits): number[] {
+  const { countMax, floor, firstSeq } = limits;
+  const tasks: number[] = [];
+  let { room } = limits;
+  for (const task of later.toReversed()) {
     if (floor.includes(task)) continue;
     const tokensMax = tasks.length === 0 ? loneTaskMax(room) : room;
-    if (task.tokens > tokensMax || tasks.length === countMax) return pinned;
+    if (task.tokens > tokensMax || tasks.length === countMax) return tasks;
     room -= task.tokens;
     tasks.unshift(task.seq);
   }
-  if ((room >= 0 || tasks.length === 0) && first.seqs.includes(end)) tasks.unshift(end);
-  return pinned;
+  if ((room >= 0 || tasks.length === 0) && firstSeq !== undefined) tasks.unshift(firstSeq);
+  return tasks;
+}
+
+function outputsAmong(
+  later: readonly UserMessage[],
+  { firstTask, hasTools }: { firstTask: UserMessage | undefined; hasTools: boolean },
+): Set<number> {
+  const read = (message: UserMessage) => {
+    // The guess needs no text of a remark, and its results may be long.
+    const parts = message.isRemark ? [] : listIn(parseOr(message.partsJson(), null));
+    return { ...message, opening: openingOf(parts) };
+  };
+  const outputs = guessOutputs(later.map(read), { first: firstTask && read(firstTask), hasTools });
+  return new Set([...outputs].map(({ seq }) => seq));
 }
 
 function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: FirstMessagesInput) {
   const read = {
-    messages: [] as { seq: number; tokens: number; isRemark: boolean; partsJson: () => string }[],
+    messages: [] as UserMessage[],
     hasTools: false,
     promptTokens: 0,
   };

@@ -102,8 +102,9 @@ export function fitUnits(rows: Rows, context: string, view: WindowView, query: F
   const tokensMax = hasFloor ? target : Math.max(target, budget);
   const pin = settings.policy.pin || window.tokens <= budget;
   const source = new RowSource(rows, context, { bytesMax: ANSWER_BYTES_MAX, version: view.version });
-  const keepsTasks = view.keepsTasks === true && window.tokens > target;
-  const first = findPinned(source, { ...view, keepsTasks, policy: settings.policy, budget: query.firstBudget ?? budget, cost: settings });
+  const isOver = window.tokens > target;
+  const rules = { keepsTasks: view.keepsTasks === true && isOver, hasKept: view.hasKept === true && isOver };
+  const first = findPinned(source, { ...view, ...rules, policy: settings.policy, budget: query.firstBudget ?? budget, cost: settings });
   const units = readWithin({ source, window, lastSeq, leadingSeq, pin, first: hasFloor ? first : NO_FIRST_MESSAGES, hasFloor, tokensMax });
   units.dropTo({ tokens: target, count: Number.MAX_SAFE_INTEGER }, { tokens: tokensMax, count: Number.MAX_SAFE_INTEGER });
   units.fitFloor(target);

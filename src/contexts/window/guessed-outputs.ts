@@ -1,7 +1,6 @@
 /**
  * Guesses which user messages are really an agent's tool outputs: long messages that begin alike.
- * Command format 8 excludes them from the tasks. The gateway uses the guess only to decide whether
- * to cut.
+ * Command format 8 excludes them from the tasks. Today's guess is src/messages/agent-outputs.ts.
  *
  * Do not change this logic: apply needs the same results for format 8 during an upgrade, and so do
  * reads of versions before `taskOrderSince`.

@@ -16,6 +16,7 @@ import {
 import { untagged } from '../records/part-tags.ts';
 import { callPartOf } from '../records/tool-calls.ts';
 import type { Stripped } from '../records/window-state.ts';
+import { isEarlierDirectiveKind } from './earlier-directives.ts';
 import type { WindowItem } from './window-items.ts';
 
 /**
@@ -32,7 +33,9 @@ export function matches(run: Stripped, place: Place, { kind, role }: Part): bool
   if (place >= before) return false;
   if (allTools === true && (role !== PartRole.none || SERVED_CALLS.has(untagged(kind))))
     return true;
-  if (kinds.includes(SPARES_DIRECTIVES) && isDirectiveKind(untagged(kind))) return false;
+  // Only runs of today's command format have `allTools`.
+  const isSpared = allTools === true ? isDirectiveKind : isEarlierDirectiveKind;
+  if (kinds.includes(SPARES_DIRECTIVES) && isSpared(untagged(kind))) return false;
   return kinds.some((prefix) => prefix !== SPARES_DIRECTIVES && kind.startsWith(prefix));
 }
 

@@ -137,7 +137,7 @@ export function readWithin(input: BudgetInput): UnitSet {
   const partial = new PartialWindow(source, window, lastSeq);
   const floor = input.hasFloor ? readFloor(source, window, lastSeq) : null;
   const floorPlaces = floor === null ? [] : [floor.question, floor.remark, ...floor.step].filter((place) => place !== 0);
-  for (const place of [...replacementPlaces(window), ...window.pinned, ...input.first.seqs, ...(input.first.tasks ?? []), ...(input.first.directives ?? []), ...floorPlaces]) partial.add(place);
+  for (const place of [...replacementPlaces(window), ...window.pinned, ...input.first.seqs, ...(input.first.tasks ?? []), ...(input.first.kept ?? input.first.directives ?? []), ...floorPlaces]) partial.add(place);
   forEachSeq(gaps(window.excluded, window.firstSeq, leadingSeq + 1), (seq) => void partial.add(seq));
   let units = new UnitSet([], -1);
   let most = tokensMax;
@@ -156,6 +156,7 @@ export function readWithin(input: BudgetInput): UnitSet {
 
 function unitsOf({ window, leadingSeq, pin, first, hasFloor, tokensMax }: BudgetInput, items: readonly WindowItem[], findFloor: (items: readonly WindowItem[]) => Floor | null): UnitSet {
   show(items, window, leadingSeq);
+  if (first.kept !== undefined) joinUnits(items, 'first');
   const units = new UnitSet(items, pin ? leadingSeq : -1, hasFloor ? findFloor(items) : null);
   units.pinFirst(first);
   units.limitLargeResults(tokensMax);

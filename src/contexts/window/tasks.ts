@@ -1,13 +1,15 @@
 /**
  * Tasks: the user's messages, which a cut keeps after their answers and results have left.
  *
- * Every user message is a task, starting with the last one before the first answer. The content is
- * never examined, because a tool's output that an agent sends in the user's role cannot be told
- * from an instruction.
+ * Every user message is a task, starting with the last one before the first answer, unless it seems
+ * to be the output of an agent's tool (src/messages/agent-outputs.ts). Outputs leave with their
+ * answers, and displace no task.
  */
 
 /** Tasks get this share of the budget that remains after the system prompt and first messages. */
 export const TASKS_SHARE = 0.25;
+/** The task that an agent's outputs follow stays up to this share of the budget after the prompt. */
+export const AGENT_TASK_SHARE = 0.75;
 /** The newest task stays if it has at most this many tokens, however small the tasks' budget is. */
 const SHORT_TOKENS = 100;
 

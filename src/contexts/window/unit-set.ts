@@ -71,6 +71,10 @@ export class UnitSet {
   readonly #first: number[] = [];
   /** Units of all tasks, pinned or not. */
   #tasks: TaskQueue | null = null;
+  /** For a unit with the newest results of running calls, the units of those calls. */
+  readonly #callers = new Map<number, number[]>();
+  /** Place of the first message with calls among those of find-kept.ts; else infinite. */
+  firstKeptCall = Number.POSITIVE_INFINITY;
 
   /**
    * `pinnedThrough`: units that begin with a replacement message or a seq up to this are pinned; -1
@@ -134,23 +138,52 @@ export class UnitSet {
   /**
    * Pins the first messages, tasks and directives (first-messages.ts). No cut drops a first
    * message. While the floor needs the space, a read leaves out tasks, oldest first, and then first
-   * messages; they reappear in later reads. Directives are never left out.
+   * messages; they reappear in later reads. Those of find-kept.ts are never left out.
    */
   pinFirst(first: Omit<FirstMessages, 'tokens' | 'end'>): void {
-    const { seqs, tasks = [], tasksFrom, directives = [] } = first;
+    const { seqs, tasks = [], tasksFrom, outputs, kept, directives = [] } = first;
     if (tasksFrom !== undefined) {
       const asked = this.items.filter(
         (item) => item.row.beginsTurn && item.place >= tasksFrom && this.keeps(item),
       );
-      this.#tasks = new TaskQueue(asked.map(({ unit }) => unit));
+      this.#tasks = new TaskQueue(
+        asked.flatMap(({ place, unit }) => (outputs?.has(place) ? [] : unit)),
+      );
     }
     for (const seq of directives) this.keep(seq);
+    if (kept !== undefined) this.#keepAll(new Set(kept));
     for (const seq of [...seqs, ...tasks.toReversed()]) {
       const item = this.items.find(({ place }) => place === seq);
       if (item === undefined || !this.keeps(item)) continue;
       this.#pinned[item.unit] = true;
       this.#first.push(item.unit);
     }
+  }
+
+  /**
+   * Adds messages to the floor for good. A running call never stays without its newest result,
+   * because the model would take it for still running.
+   */
+  #keepAll(places: ReadonlySet<Place>): void {
+    const unitAt = new Map(this.items.map(({ place, unit }) => [place, unit]));
+    const newestResults = new Map<string, { caller: number; unit: number }>();
+    const kept = new Set<number>();
+    for (const { place, unit, links, row } of this.items) {
+      if (places.has(place)) kept.add(unit);
+      if (places.has(place) && row.calls) this.firstKeptCall = Math.min(this.firstKeptCall, place);
+      for (const { target, targetPart } of links) {
+        const caller = unitAt.get(target);
+        if (caller !== undefined) newestResults.set(`${target} ${targetPart}`, { caller, unit });
+      }
+    }
+    for (const unit of kept) this.#floorUnits.add(unit);
+    for (const { caller, unit } of newestResults.values()) {
+      if (caller === unit) continue;
+      this.#callers.getOrInsert(unit, []).push(caller);
+      if (this.isOfFloor(caller)) this.#floorUnits.add(unit);
+    }
+    for (const yielding of [this.#earlierStep, this.#laterPrompts])
+      yielding.splice(0, yielding.length, ...yielding.filter((unit) => !kept.has(unit)));
   }
 
   isFirst(unit: number): boolean {
@@ -216,13 +249,17 @@ export class UnitSet {
     return this.#dropped[unit] === true;
   }
 
-  /** Drops a unit. Dropping a task also drops all earlier tasks, except those of the floor. */
+  /**
+   * Drops a unit. A task takes all earlier tasks with it, and an outcome its running call, except
+   * those of the floor.
+   */
   drop(unit: number): void {
     if (this.isDropped(unit)) return;
     this.#dropped[unit] = true;
     this.tokens -= this.#tokens[unit] ?? 0;
     this.count -= this.#count[unit] ?? 0;
-    for (const earlier of this.#tasks?.remove(unit) ?? []) {
+    const callers = this.#callers.get(unit) ?? [];
+    for (const earlier of [...callers, ...(this.#tasks?.remove(unit) ?? [])]) {
       if (!this.isOfFloor(earlier)) this.drop(earlier);
     }
   }

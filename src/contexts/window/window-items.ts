@@ -152,8 +152,12 @@ export function readWindow(source: RowSource, window: WindowState, lastSeq: numb
   return items;
 }
 
-/** Forms the units of `items`, in the window's order. Union-find in which the root of a unit is always its first item. */
-export function joinUnits(items: readonly WindowItem[]): void {
+/**
+ * Forms the units of `items`, in the window's order. Union-find in which the root of a unit is always its first item.
+ * `results`: which results of a call join its unit. With `all`, an agent whose background tools overlap would have one endless unit.
+ */
+export function joinUnits(items: readonly WindowItem[], results: 'all' | 'first' = 'all'): void {
+  const answered = new Set<string>();
   const indexOf = new Map<Place, number>();
   for (const [index, item] of items.entries()) {
     item.unit = index;
@@ -170,9 +174,13 @@ export function joinUnits(items: readonly WindowItem[]): void {
     return root;
   };
   for (const [index, item] of items.entries()) {
-    for (const { target } of item.links) {
+    for (const { target, targetPart } of item.links) {
       const call = indexOf.get(target);
       if (call === undefined) continue;
+      if (results === 'first') {
+        if (answered.has(`${target} ${targetPart}`)) continue;
+        answered.add(`${target} ${targetPart}`);
+      }
       const a = rootOf(index);
       const b = rootOf(call);
       const later = items[Math.max(a, b)];

@@ -49,7 +49,6 @@ export interface OpenTurn
   readonly members: JsonObject;
   readonly question: Ending['takeBack'];
   readonly budget: number;
-  readonly isBudgetSet: boolean;
   /** Whether the window has all messages, and fits that budget. */
   readonly isWindowWhole: boolean;
   /** The request has all messages of the conversation. */
@@ -138,7 +137,6 @@ export async function beginTurn(
     members: protocol.ownOf(body.fields, { context: plainId(context), seq: firstSeq }),
     question: questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }),
     budget: settings.budget,
-    isBudgetSet: settings.isBudgetSet,
     isWindowWhole: begun.isWindowWhole && begun.usedTokens <= settings.budget,
     hasHistory,
     hasSummaryPolicy: hasSummaryPolicy(planned, settings),

@@ -96,8 +96,6 @@ export interface Receipt {
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   readonly isCut?: true | undefined;
-  /** The cut may have dropped an agent's task; the program was warned (prompts/lost-task.ts). */
-  readonly mayLackTask?: true | undefined;
   /** Checksums of the messages that the model got. Present only with `differs`. */
   readonly held?: SentChecksums | undefined;
   /**
@@ -160,7 +158,6 @@ export type PromptFacts = Pick<
   Receipt,
   | 'differs'
   | 'isCut'
-  | 'mayLackTask'
   | 'held'
   | 'tooLongAt'
   | 'tooLongFor'

@@ -30,8 +30,6 @@ export interface CallSettings {
   readonly model: string;
   /** The token budget of this call's window. */
   readonly budget: number;
-  /** True if somebody has set a budget, even if the model's size makes `budget` smaller. */
-  readonly isBudgetSet: boolean;
   /** True if the policy does not alter messages: it skips, masks and shortens no parts. */
   readonly isTransparent: boolean;
 }
@@ -128,8 +126,6 @@ function laterSettings(turn: ModelCall, info: ContextInfo, fit: ModelFit): CallS
     change: hasChanges || storesFit ? change : null,
     model: changes.model ?? info.model ?? '',
     budget,
-    isBudgetSet:
-      given !== NO_BUDGET && (asked.token_budget !== undefined || !info.hasDefaultBudget),
     isTransparent: isTransparent(policy),
   };
 }
@@ -149,7 +145,6 @@ function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
     change: null,
     model: model ?? '',
     budget,
-    isBudgetSet: given !== NO_BUDGET,
     isTransparent: isTransparent(policy),
   };
 }

@@ -8,13 +8,12 @@ import type { ModelCall } from '../call.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { withoutPrefill } from '../protocols/contents.ts';
 import { chooseMessages } from './cut-request.ts';
-import { acceptLoss, losesTask } from './lost-task.ts';
 
 /** The newest messages' share of the bytes. The rest is for the system prompt and the tasks. */
 const TAIL_SHARE = 0.7;
 
 /** Cuts the request to about `bytes` bytes of messages. Returns false if no cut is made. */
-export function cutAlone({ protocol, body, cuts, settings }: ModelCall, bytes: number): boolean {
+export function cutAlone({ protocol, body, cuts }: ModelCall, bytes: number): boolean {
   // Ignore the partial answer at the end of a resumed request, so that the request is cut exactly
   // as the paused request was.
   const asked = protocol.resumeTokenIn ? withoutPrefill(body.messages) : body.messages;
@@ -28,15 +27,12 @@ export function cutAlone({ protocol, body, cuts, settings }: ModelCall, bytes: n
   const alternates = dialectOf(protocol.modelOf(body.fields), undefined).alternates === true;
   const options = { isExact: false, alternates, budget: bytes / CHARS_PER_TOKEN };
   const chosen = new Set(chooseMessages(request, request.slice(first + tailStart), options));
-  const shown = request.filter((_, i) => chosen.has(i));
   const kept = asked.filter((_, i) => chosen.has(first + i));
   const dropped = asked.filter((_, i) => !chosen.has(first + i));
   const valid = protocol.validCut?.({ kept, dropped }, body) ?? kept;
   const fresh = protocol.withFreshThinking?.(valid, 0) ?? valid;
   const messages = [...fresh, ...body.messages.slice(asked.length)];
   if (dropped.length === 0 || listBytes(messages) >= body.sentJson.length) return false;
-  const isBudgetSet = settings.token_budget !== undefined;
-  if (losesTask(request, shown) && !acceptLoss(body, isBudgetSet)) return false;
   body.replace({ messages, isCut: true });
   return true;
 }

@@ -7,23 +7,38 @@
  *   choice    system   rules                 task 2        task 3                 A4   result
  *
  * The tasks (the user's messages, see contexts/window/tasks.ts) are taken from the request and not
- * from the window, because the stored history may differ from the request's.
+ * from the window, because the stored history may differ from the request's. So are the open calls
+ * and directives (standing-steps.ts).
  */
-import { directivesInForce } from '../../messages/directives.ts';
+import { guessOutputs, openingOf } from '../../messages/agent-outputs.ts';
+import { isDirective } from '../../messages/directives.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
-import { loneTaskMax, TaskQueue, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
+import {
+  AGENT_TASK_SHARE,
+  loneTaskMax,
+  TaskQueue,
+  TASKS_SHARE,
+  tokensOf,
+} from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isReference, isSystem, promptOf } from '../plan/log-changes.ts';
 import { kindOfMessage } from '../plan/message-kinds.ts';
+import { StandingSteps } from './standing-steps.ts';
 
 /**
  * The share of the budget for the user's messages before the first answer. A window allows them a
  * quarter. This is lower, because tokens are only estimated from bytes here.
  */
 const OPENING_SHARE = 0.2;
+
+/**
+ * The user's messages of the tail that the guess about outputs reads. Later ones must not change it,
+ * or the start of the request would change between cuts.
+ */
+const GUESSED_IN_TAIL = 2;
 
 type Messages = readonly ItemMessage[];
 
@@ -48,13 +63,17 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const newestQuestion = request.findLastIndex(isQuestion);
   // The newest step stays, unless a question follows it.
   const floorStart = Math.max(answers.at(-1) ?? 0, newestQuestion);
-  const tailStart = answers[answers.length - shownAnswers.length] ?? floorStart;
+  const standing = new StandingSteps(request, isOfModel);
+  const tailStart = standing.tailStart(answers, shownAnswers.length) ?? floorStart;
   const shown = userMessages(window.slice(0, shownAnswers[0])).map(({ key }) => key);
   const asked = userMessages(request);
   const openingEnd = answers[0] ?? 0;
-  const layout = { asked, shown, openingEnd, tailStart, budget };
-  const tasks = keptTasks(request, layout);
-  const kept = new Set(alternates ? tasks.slice(-1) : tasks);
+  const outputs = outputsIn(request, { asked, openingEnd, tailStart });
+  const mayBeTasks = asked.filter(({ index }) => !outputs.has(index));
+  const layout = { asked: mayBeTasks, outputs, shown, openingEnd, tailStart, budget };
+  const tasks = [...keptTasks(request, layout), ...agentTask(request, layout)];
+  tasks.sort((a, b) => a - b);
+  const kept = new Set([...(alternates ? tasks.slice(-1) : tasks), ...unansweredIn(request)]);
 
   // Keep the questions that led to the oldest kept answer. If the log differs from the request, the
   // window may word them differently, so the last of them is kept without a match.
@@ -71,10 +90,7 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const steps = parted.map((index) => index - 1).filter((index) => !kept.has(index));
   steps.push(request.findLastIndex(isCompaction));
   for (const index of steps.flatMap((i) => stepAround(request, i))) kept.add(index);
-  // Keep the directives (changes of settings or tools) that are in force where the tail begins,
-  // even if the tail supersedes them. Dropping one would change the start of the request, and so
-  // invalidate the provider's prompt cache.
-  for (const index of directivesInForce(request.slice(0, tailStart).entries())) kept.add(index);
+  for (const index of standing.keptWith(kept, tailStart)) kept.add(index);
 
   const promptEnd = promptOf(request).length;
   // Unless the template alternates, two more kinds of system message stay: those before the first
@@ -88,13 +104,16 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
 }
 
 interface Layout extends Record<'openingEnd' | 'tailStart' | 'budget', number> {
+  /** The user's messages without the outputs. */
   readonly asked: ReturnType<typeof userMessages>;
+  readonly outputs: ReadonlySet<number>;
   /** The keys of the user's messages that open the window. */
   readonly shown: readonly string[];
 }
 
 /** The indexes of the user's first messages and later tasks that fit their shares of the budget. */
-function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, budget }: Layout) {
+function keptTasks(request: Messages, layout: Layout) {
+  const { asked, shown, openingEnd, tailStart, budget } = layout;
   const first = asked.filter(({ index }) => index < openingEnd);
   const isSmall = tokensOf(first) <= OPENING_SHARE * budget;
   const opening = first.filter(({ key }) => isSmall || shown.includes(key));
@@ -105,7 +124,7 @@ function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, bud
   const older = tasks.filter(({ index }) => index < tailStart);
   const shownKeys = new Set(shown);
   const olderKeys = new Set(older.map(({ key }) => key));
-  const past = later.filter((task) => task !== asked.at(-1));
+  const past = later.filter((task) => task !== asked.at(-1) || hasOutputsAfter(task.index, layout));
   const unshown = past.filter(({ key }) => !shownKeys.has(key));
   const tooLong = new Set(unshown.filter(({ tokens }) => tokens > loneTaskMax(room)));
   const start = older.findLastIndex((task) => tooLong.has(task)) + 1;
@@ -115,6 +134,52 @@ function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, bud
   const isFull = tokensOf(past) > room;
   if (isFull) tasks.splice(0, Math.max(start, Math.min(lost, tasks.length - 1)));
   return [...rules, ...tasks].map(({ index }) => index);
+}
+
+/**
+ * The newest task if outputs follow it, even beyond the share of the tasks. It yields only if the
+ * cut could not fit with it, so that a wrong guess never ends a chat.
+ */
+function agentTask(request: Messages, layout: Layout): number[] {
+  const { asked, tailStart, budget } = layout;
+  const task = asked.findLast(({ index }) => index < tailStart);
+  if (task === undefined || !hasOutputsAfter(task.index, layout)) return [];
+  const left = budget - estimate(promptOf(request));
+  const newest = request.slice(request.findLastIndex(isOfModel));
+  const room = Math.min(AGENT_TASK_SHARE * left, left - estimateTexts(newest));
+  return task.tokens <= room ? [task.index] : [];
+}
+
+function hasOutputsAfter(index: number, { outputs }: Layout): boolean {
+  return outputs.values().some((output) => output > index);
+}
+
+/** The indexes of the user's messages that seem to be an agent's outputs. */
+function outputsIn(
+  request: Messages,
+  { asked, openingEnd, tailStart }: Pick<Layout, 'asked' | 'openingEnd' | 'tailStart'>,
+): Set<number> {
+  const end = asked.findLastIndex(({ index }) => index < tailStart) + 1 + GUESSED_IN_TAIL;
+  const read = asked
+    .slice(0, end)
+    .map((message) => ({ ...message, opening: openingOf(request[message.index]?.parts ?? []) }));
+  const first = read.findLast(({ index }) => index < openingEnd);
+  const later = read.filter(({ index }) => index >= openingEnd);
+  const outputs = guessOutputs(later, { first, hasTools: request.some(hasResults) });
+  return new Set([...outputs].map(({ index }) => index));
+}
+
+/** The indexes of the messages after the last answer. A prefill at the end is no answer. */
+export function unansweredIn(request: Messages): number[] {
+  const end = request.findLastIndex((message) => !isOfModel(message));
+  const start = request.findLastIndex((message, i) => i < end && isOfModel(message)) + 1;
+  return Array.from({ length: request.length - start }, (_, i) => start + i);
+}
+
+/** Directives and approvals of the Responses API have the assistant's role too. */
+function isOfModel(message: ItemMessage): boolean {
+  const isApproval = message.parts.some(({ type }) => type === 'mcp_approval_response');
+  return isAnswer(message) && !isApproval && !isDirective(message);
 }
 
 /**
@@ -136,7 +201,7 @@ function outdatedTasks(
  * Lists the messages in which the user says something: questions, and remarks. A remark is text
  * beside tool results in one message, as when the user interrupts an agent.
  */
-export function userMessages(messages: Messages) {
+function userMessages(messages: Messages) {
   return messages.flatMap((message, index) => {
     const items = speakerNamed(message.role) === 'user' ? itemsOf([message]) : [];
     const words = items.filter(({ callId }) => callId === undefined).map(({ key }) => key);

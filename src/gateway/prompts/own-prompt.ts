@@ -9,7 +9,6 @@ import type { ModelCall } from '../call.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { cutByWindow, storedSummary, type OwnCut, type StoredSummary } from './cut-by-window.ts';
 import { isAnswer } from './cut-request.ts';
-import { acceptLoss, losesTask } from './lost-task.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt, type Source } from './prompt.ts';
 
@@ -94,15 +93,9 @@ export class OwnPrompt extends Prompt {
     const summary = await storedSummary(conversation, this.call.protocol, version);
     if (summary === undefined) return cut;
     const summarised = await this.#search({ ...goal, summary });
-    const fits = goal.tokensOf(summarised) <= goal.budget && !this.#losesMore(summarised, cut);
+    const losesStep = !summarised.own.some(isAnswer) && cut.own.some(isAnswer);
+    const fits = goal.tokensOf(summarised) <= goal.budget && !losesStep;
     return fits ? summarised : { ...cut, isCrowded: true };
-  }
-
-  /** Whether `cut` drops the newest step or an agent's task, while `other` keeps it. */
-  #losesMore(cut: Cut, other: Cut): boolean {
-    if (!cut.own.some(isAnswer) && other.own.some(isAnswer)) return true;
-    const request = this.call.protocol.messagesOf(this.call.body);
-    return losesTask(request, cut.own) && !losesTask(request, other.own);
   }
 
   /** Tries ever smaller windows, until the cut fits the budget or the window cannot be smaller. */
@@ -141,16 +134,10 @@ export class OwnPrompt extends Prompt {
     return { ...cut, window, source, isWindow: cut.equalsWindow && windowBudget === null };
   }
 
-  /**
-   * Puts the cut into the request. Returns false, and changes nothing, if the cut drops no message
-   * or is vetoed for dropping an agent's task (lost-task.ts).
-   */
+  /** Puts the cut into the request. Returns false, and changes nothing, if it drops no message. */
   #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
-    const isCovered = cut.hasSummary && cut.window.fields.summarised === true;
-    const isTaskLost = !isCovered && losesTask(protocol.messagesOf(body), cut.own);
-    if (isTaskLost && !acceptLoss(body, this.turn.isBudgetSet)) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
     this.source = cut.source;

@@ -103,7 +103,6 @@ export abstract class Prompt {
     return {
       freshCount,
       isCut: this.call.body.isPartial || undefined,
-      mayLackTask: this.call.body.mayLackTask || undefined,
       ...(this.version === null && this.record),
     };
   }

@@ -5,10 +5,8 @@
 import { nullIfRefused, nullIfUnreadable } from '../../base/errors.ts';
 import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
-import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { storedSummary } from './cut-by-window.ts';
-import { acceptLoss, losesTask } from './lost-task.ts';
 import { withRequestsPrompt } from './prompt-in-window.ts';
 import { Prompt } from './prompt.ts';
 
@@ -27,15 +25,13 @@ export class WindowPrompt extends Prompt {
     const smaller = token_budget > budget && used_tokens > budget ? budget : null;
     const window = smaller === null ? stored : await this.#read(smaller);
     const isOwnWindow = smaller === null && hasStoredPrompt;
-    if (this.#isVetoed(window)) this.#keepRequest();
-    else this.#use(window, isOwnWindow ? null : stored.messages.length);
+    this.#use(window, isOwnWindow ? null : stored.messages.length);
     this.#isCrowded = await this.#omitsSummary();
   }
 
   async shorten(share: number): Promise<boolean> {
     const before = this.tokens;
     const window = await this.#read(Math.max(1, Math.floor(before * share)));
-    if (this.#isVetoed(window)) return false;
     this.#use(window, this.record.differs?.sent ?? this.call.body.messages.length);
     return this.tokens < before;
   }
@@ -64,26 +60,6 @@ export class WindowPrompt extends Prompt {
     if (unstoredPrompt === undefined) return read(budget);
     const room = Math.max(1, (budget ?? this.turn.budget) - unstoredPrompt.tokens);
     return withRequestsPrompt(await read(room), this.call, unstoredPrompt);
-  }
-
-  /**
-   * Whether the window is vetoed for dropping an agent's task (lost-task.ts). Always false unless
-   * the request has the whole history, because only then can it be sent in place of the window.
-   */
-  #isVetoed({ fields, messages }: Window): boolean {
-    if (!this.turn.hasHistory || fields.cut !== true || fields.summarised === true) return false;
-    const { protocol, body } = this.call;
-    const shown = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
-    return losesTask(protocol.messagesOf(body), shown) && !acceptLoss(body, this.turn.isBudgetSet);
-  }
-
-  /** Records that the model gets the request as it came, and not the window. */
-  #keepRequest(): void {
-    const { messages, messageBytes } = this.call.body;
-    const held = this.turn.unstoredPrompt === undefined ? 'all' : this.checksumsOf(messages);
-    this.record = { differs: { sent: messages.length, kept: messages.length }, held };
-    this.version = null;
-    this.tokens = messageBytes / CHARS_PER_TOKEN;
   }
 
   /**

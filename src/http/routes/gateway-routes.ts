@@ -62,10 +62,6 @@ const CONVERSING = {
       enum: ['true'],
       description: 'Present if the model got only a part of the history.',
     },
-    'Fastpaca-Warning': {
-      type: 'string',
-      description: "Present if the cut to your budget may have dropped an agent's task.",
-    },
   },
   mediaTypes: ['application/json', 'text/event-stream'],
   errors: [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'],

@@ -60,10 +60,20 @@ function messagesOf(turn: Turn, sent: Sent): string[] {
     case 'system':
       return turn.change === undefined ? [] : [turn.change.json];
     case 'user':
-      return [`{"role":"user","content":${oneOrMany(turn.content, turn.content.map(userPart))}}`];
+      return userMessages(turn.content);
     case 'assistant':
       return uiMessages(turn, aiSdk, resultOutput) ?? assistantMessages(turn, sent);
   }
+}
+
+/** A later result is a tool's message if the SDK has marked its call as running, which it does only for Claude. */
+function userMessages(content: readonly Content[]): string[] {
+  const callOf = (item: Content): Call | undefined => (item.type === 'text' && item.later?.after === 'running' && item.later.call.results[0]?.kind === 'tool-result' ? item.later.call : undefined);
+  const results = content.flatMap((item) => callOf(item) ?? []).map((call) => `{"type":"tool-result","toolCallId":"${call.id}","toolName":${quote(call.name)},"output":${resultOutput(call)}${resultOptions(call)}}`);
+  const rest = content.filter((item) => callOf(item) === undefined);
+  const user = `{"role":"user","content":${oneOrMany(rest, rest.map(userPart))}}`;
+  if (results.length === 0) return [user];
+  return [`{"role":"tool","content":[${results.join(',')}]}`, ...(rest.length === 0 ? [] : [user])];
 }
 
 function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {

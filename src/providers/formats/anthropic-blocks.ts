@@ -1,4 +1,5 @@
 /** Anthropic's blocks for content and tool results, and the sources that citations refer to. Sources of the rules: as in anthropic.ts. */
+import { isRunningResult } from '../../messages/must-keep.ts';
 import { numberFrom } from '../../base/json.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { IMAGES, fileText } from '../content.ts';
@@ -65,12 +66,14 @@ export function resultBlock(call: Call, sent: Sent): string {
   // An error's content must be text alone.
   const isPlainText = (item: Content): boolean => item.type === 'text' && !isOwnPart(item);
   const error = failed && content.every(isPlainText) ? ',"is_error":true' : '';
+  const isRunning = call.results.some(({ value }) => isRunningResult(value));
+  const state = isRunning ? ',"status":"running"' : error;
   const isText =
     content.length === 1 &&
     first?.type === 'text' &&
     (first.part === null || blocks[0] === textBlock(first.text));
   const body = isText ? quote(first.text) : `[${blocks.join(',')}]`;
-  return `{"type":"tool_result","tool_use_id":"${call.id}","content":${body}${error}${toolset === '' ? '' : `,"toolset_name":${quote(toolset)}`}}`;
+  return `{"type":"tool_result","tool_use_id":"${call.id}","content":${body}${state}${toolset === '' ? '' : `,"toolset_name":${quote(toolset)}`}}`;
 }
 
 export function contentBlock(item: Content, sent: Sent): string {

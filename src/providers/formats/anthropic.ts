@@ -100,7 +100,19 @@ class AnthropicWriter extends BlockWriter {
   protected readonly textBlock = textBlock;
 
   protected addUser(content: readonly Content[]): void {
-    for (const item of content) this.push('user', this.#compaction(item) ?? contentBlock(item, this.sent));
+    for (const item of content) {
+      if (item.type === 'text' && item.later?.after === 'running') this.#addLaterResult(item.later.call);
+      else this.push('user', this.#compaction(item) ?? contentBlock(item, this.sent));
+    }
+  }
+
+  /** Results must come first in their message. */
+  #addLaterResult(call: Call): void {
+    const block = this.resultBlock(call);
+    const last = this.messages.at(-1);
+    const at = last?.role === 'user' ? last.blocks.findIndex((other) => !other.startsWith('{"type":"tool_result"')) : -1;
+    if (at === -1) this.push('user', block);
+    else last?.blocks.splice(at, 0, block);
   }
 
   protected resultBlock(call: Call): string {

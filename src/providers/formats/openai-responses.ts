@@ -4,6 +4,7 @@
  * Reasoning is sent whatever happened before it. OpenAI keeps it after a cut, and after an edit its newer models remove it without
  * an error (developers.openai.com, "Keep the prefix unchanged"). Leaving it out here would also cost the items after it their ids.
  */
+import { isAsyncCall } from '../../messages/must-keep.ts';
 import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { type MessageRow } from '../../contexts/index.ts';
 import { agentsFields, fromAgentsItem } from '../agents-items.ts';
@@ -14,6 +15,7 @@ import type {
   AssistantItem,
   AssistantTurn,
   Call,
+  Content,
   ProviderFormat,
   ReasoningContent,
   Sent,
@@ -159,12 +161,22 @@ function isOutput(content: unknown, isOfItem: boolean): boolean {
   );
 }
 
+/** The outputs of asynchronous calls are items of their own. */
+function userItems(content: readonly Content[]): string[] {
+  const callOf = (item: Content) =>
+    item.type === 'text' && item.later?.after === 'async' ? item.later.call : undefined;
+  const outputs = content.flatMap((item) => callOf(item) ?? []).map(madeOutput);
+  const rest = content.filter((item) => callOf(item) === undefined);
+  if (outputs.length > 0 && rest.length === 0) return outputs;
+  return [...outputs, message('user', inputContent(rest))];
+}
+
 function inputOf(turn: Turn, sent: Sent): string[] {
   switch (turn.role) {
     case 'system':
       return [message(turn.isDeveloper ? 'developer' : 'system', quote(turn.texts.join('\n\n')))];
     case 'user':
-      return [message('user', inputContent(turn.content))];
+      return userItems(turn.content);
     case 'assistant':
       return new AnswerWriter(sent).write(turn);
   }
@@ -247,15 +259,16 @@ class AnswerWriter {
     const name = toolName(call.name, NAME_UNITS_MAX);
     const type = callTypeOf(call);
     const stored = storedOutputOf(call);
+    const isOpen = isAsyncCall(part.value) && call.results.length === 0;
     const isAsStored =
       isComplete(call, { name, hasOutput: stored !== null }) &&
       cameAsItem(part) &&
       'call_id' in part.value &&
       (hasId || !NEEDS_ID.test(part.kind));
     if (!isAsStored) {
-      this.#outputs.push(madeOutput(call));
+      if (!isOpen) this.#outputs.push(madeOutput(call));
       const member = freeform === null ? 'arguments' : 'input';
-      return `{"type":"${type}","call_id":"${id}","name":"${name}","${member}":${quote(freeform ?? input)}}`;
+      return `{"type":"${type}","call_id":"${id}","name":"${name}","${member}":${quote(freeform ?? input)}${isOpen ? ',"async":true' : ''}}`;
     }
     const ids = { call_id: `"${id}"` };
     const text = this.#asStored(part, hasId, ids);
@@ -264,7 +277,7 @@ class AnswerWriter {
     } else if (stored) {
       const { result, members } = stored;
       this.#outputs.push(this.#asStored(result, this.#isFree(result), { ...ids, ...members }));
-    } else if (part.value['async'] !== true || call.results.length > 0) {
+    } else if (!isOpen) {
       this.#outputs.push(madeOutput(call));
     }
     return text;
@@ -383,7 +396,7 @@ function isComplete(call: Answered<Call>, known: { name: string; hasOutput: bool
   return known.hasOutput && call.id === call.storedId && kind !== 'custom_tool_call';
 }
 
-function madeOutput(call: Answered<Call>): string {
+function madeOutput(call: Call): string {
   const output = inputContent(contentOf(outcomeOf(call)));
   return `{"type":"${callTypeOf(call)}_output","call_id":"${call.id}","output":${output}}`;
 }

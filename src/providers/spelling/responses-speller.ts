@@ -1,5 +1,6 @@
 /** Items of the Responses API as they were spelt. */
 import { stringFrom } from '../../base/json.ts';
+import { isAsyncCall } from '../../messages/must-keep.ts';
 import {
   isClientCall,
   type MessageRun,
@@ -47,7 +48,7 @@ function missingOutputs({ turns }: MessageRun): string[] | null {
     const { kind, value } = call.part;
     if (NEEDS_OUTPUT.test(kind) || value['execution'] === 'client') return null;
     // The provider has run any other call itself.
-    if (!TAKES_TEXT.test(kind) || value['async'] === true) continue;
+    if (!TAKES_TEXT.test(kind) || isAsyncCall(value)) continue;
     const id = speltId(value);
     outputs.push(JSON.stringify({ type: `${kind}_output`, call_id: id, output: UNANSWERED.text }));
   }

@@ -155,9 +155,10 @@ it('no generated window has a task without all later ones, under any policy and 
       const added = messagesOf(size, `${i}`);
       rows.run(append(added));
       checkSums(rows, `event ${i}`);
-      if (added.at(-1)?.roleKind === user().roleKind) tasks.push(rows.head.lastSeq);
-      if (messagesOf !== EVENTS.remark && tasks.at(-1) === rows.head.lastSeq)
-        question = rows.head.lastSeq;
+      const isOfUser = added.at(-1)?.roleKind === user().roleKind;
+      // An image without a text counts as an agent's screenshot.
+      if (isOfUser && messagesOf !== EVENTS.image) tasks.push(rows.head.lastSeq);
+      if (isOfUser && messagesOf !== EVENTS.remark) question = rows.head.lastSeq;
       // The newest question outlasts the remarks after it.
       const stored = rows
         .shown()

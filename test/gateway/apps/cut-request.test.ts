@@ -15,17 +15,17 @@ const CASES: [name: string, request: string, window: string, chosen: string, opt
   ['a later task', 'Q1 A1 Q2 c1 r1 c2 r2', 'Q1 Q2 c2 r2', 'Q1 Q2 c2 r2'],
   ['a question that the window has lost', 'Q1 A1 Q2 A2 Q3', 'Q1 A2 Q3', 'Q2 A2 Q3'],
   ['a question that the program has changed', 'Q1 A1 Q2 A2 Q3', 'Q1 Q2+document A2 Q3', 'Q1 Q2 A2 Q3', { isExact: false, budget: 999 }],
-  ['results that a question follows', 'Q1 c1 r1 c2 r2 Q2', 'Q2', 'Q2'],
+  ['results that a question follows', 'Q1 c1 r1 c2 r2 Q2', 'Q2', 'c2 r2 Q2'],
   ['a template that alternates', 'S Q1 A1 Q2 A2 Q3', 'S Q1 Q2 A2 Q3', 'S Q2 A2 Q3', { alternates: true }],
   ['a window with as many answers', 'Q1 A1 Q2 A2 Q3', 'A1 Q2 A2 Q3', 'Q1 A1 Q2 A2 Q3'],
   ['a window without the newest step', 'Q1 c1 r1 c2 r2', 'Q1', 'Q1 c2 r2'],
   ['a newest question that the window has lost', 'Q1 A1 Q2 c1 r1 c2 r2', 'c2 r2', 'Q2 c2 r2'],
   ['tasks that the window has lost', 'S Q1 A1 Q2 A2 Q3', 'S Q3', 'S Q1 Q2 Q3', { budget: 999 }],
-  ['outputs in the role of the user', 'Q1 A1 O1 A2 Q2 A3 O2 A4 O3', 'Q1 A4 O3', 'A4 O3', { budget: 999 }],
+  ['outputs in the role of the user', 'Q1 A1 O1 A2 Q2 A3 O2 A4 O3', 'Q1 A4 O3', 'Q1 Q2 A4 O3', { budget: 999 }],
   ['long tasks and few tool calls', 'Q1 A1 L2 A2 L3 c1 r1 A3 Q4', 'Q1 A3 Q4', 'A3 Q4', { budget: 999 }],
-  ['a task before outputs in a template that alternates', 'Q1 A1 Q2 A2 O1 A3 O2', 'O2', 'O2', { alternates: true }],
+  ['a task before outputs in a template that alternates', 'Q1 A1 Q2 A2 O1 A3 O2', 'O2', 'Q2 A3 O2', { alternates: true }],
   ['a window with a task that a later one has withdrawn', 'Q1 A1 Q2 L3 A2 Q4', 'Q1 Q2 A2 Q4', 'A2 Q4', { budget: 999 }],
-  ['a long task of an agent with tools', 'Qrules Q1 c1 r1 O2 c2 r2 c3 r3 Q3', 'Qrules Q3', 'Qrules Q3', { budget: 999 }],
+  ['a long task of an agent with tools', 'Qrules Q1 c1 r1 O2 c2 r2 c3 r3 Q3', 'Qrules Q3', 'Qrules c3 r3 Q3', { budget: 999 }],
   ['a changed history of which only the question fits', 'Q1 A1 Q2 A2 Q3', 'Q3', 'Q3', { isExact: false }],
   ['a changed turn of two questions', 'Q1 A1 Q2 Q3 A2 Q4', 'A2 Q4', 'Q3 A2 Q4', { isExact: false }],
   ['a turn of two questions', 'Q1 A1 Q2 Q3 A2 Q4', 'Q2 Q3 A2 Q4', 'Q2 Q3 A2 Q4'],
@@ -35,6 +35,15 @@ const CASES: [name: string, request: string, window: string, chosen: string, opt
   ['system messages after the prompt', 'Q1 S1 A1 Q2 S2 A2 Q3', 'Q3', 'S1 Q3'],
   ['the same in a template that alternates', 'Q1 S1 A1 Q2 S2 A2 Q3', 'Q3', 'Q3', { alternates: true }],
   ['answers that are only named', 'Q1 &1 Q2 &2 Q3', 'Q2 A2 Q3', 'Q2 &2 Q3'],
+  ['several questions after the last answer', 'Q1 A1 L2 Q3 Q4', 'Q4', 'L2 Q3 Q4'],
+  ['an open call', 'Q1 a1 c2 r2 c3 r3 c4 r4', 'Q1 c4 r4', 'Q1 a1 c2 r2 c4 r4'],
+  ['an open call that the window has too', 'Q1 c0 r0 a1 c2 r2 c3 r3 c4 r4', 'Q1 a1 c2 r2 c4 r4', 'Q1 a1 c2 r2 c4 r4'],
+  ['the outcome of an open call', 'Q1 a1 Q2 A2 Q3 A3 r1', 'Q3 A3 r1', 'a1 Q3 A3 r1'],
+  ['a call that has ended before the tail', 'Q1 a1 c2 r2 c3 r3 r1 c4 r4', 'Q1 c4 r4', 'Q1 c4 r4'],
+  ['a late result of an ordinary call', 'Q1 c1 Q2 A2 Q3 A3 r1', 'Q3 A3', 'c1 Q3 A3 r1'],
+  ['screenshots of an agent with tools', 'Q1 c1 r1 I1 c2 r2 I2 c3 r3 I3', 'c3 r3', 'Q1 c3 r3 I3', { budget: 99 }],
+  ['a long task before outputs', 'Q1 A1 O1 A2 L2 A3 O2 A4 O3', 'A4 O3', 'L2 A4 O3', { budget: 2400 }],
+  ['a task that cannot fit beside the newest output', 'Q1 A1 O1 A2 L2 A3 O2 A4 O3', 'O3', 'O3', { budget: 1200 }],
   ['reasoning without an answer', 'Q1 A1 Q2 A2 Q3 t3 Q4', 'Q2 A2 Q3 Q4', 'Q2 A2 Q3 t3 Q4'],
 ];
 
@@ -70,9 +79,9 @@ test('no generated choice has a task without all later ones, whatever the window
   });
   const property = fc.property(cuts, options, ([words, window], given) => {
     const chosen = chooseMessages(messagesOf(words.join(' ')), messagesOf(window.join(' ')), given);
-    const tasks = [...words.keys()].filter((i) => /^(?!Qrules)[QOL]/.test(words[i] ?? ''));
+    const tasks = [...words.keys()].filter((i) => /^Q(?!rules)/.test(words[i] ?? ''));
     const kept = tasks.filter((i) => chosen.includes(i));
-    assert.deepEqual(kept, tasks.slice(-kept.length));
+    assert.deepEqual(kept, tasks.slice(tasks.length - kept.length));
   });
   await fc.assert(property, { numRuns: 200, seed: SEED, endOnFailure: true });
 });

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from 'fast-check';
 import { ModelSizes } from '../../../src/models/model-sizes.ts';
-import { SUMMARY_PREFIX } from '../../../src/reads/index.ts';
 import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { SEED } from '../../support/seed.ts';
@@ -50,31 +49,29 @@ function agent(
   };
 }
 
-/** Asserts that the model has the newest task and all after it, or has refused the whole request. */
-function assertTaskOrRefusal({ status, text, headers, got, asked }: Sent): void {
+/** Asserts that the model has the newest task, no task without the later ones, and the last message. */
+function assertTask({ status, headers, got, asked }: Sent): void {
   const [names, all] = [namesIn(got), namesIn(asked)];
-  assert.deepEqual(names, all.slice(-names.length));
-  assert.equal(tasksIn(got).at(-1), tasksIn(asked).at(-1));
+  assert.equal(status, 200);
+  assert.deepEqual(tasksIn(got), tasksIn(asked).slice(-Math.max(1, tasksIn(got).length)));
+  assert.equal(names.at(-1), all.at(-1));
   assert.equal(headers.get('fastpaca-cut'), names.length < all.length ? 'true' : null);
-  if (status === 200) return;
-  assert.equal(status, 400);
-  assert.match(text, /maximum context length/);
 }
 
-rule('an agent has its newest task, or is refused', async ({ name, way }) => {
+rule('an agent has its newest task', async ({ name, way }) => {
   const size = way.padding === '' ? 3000 : 18_000;
   const send = agent(name, way, size);
   const out = (i: number) => `OUT-${i} ${words(size / 6)}`;
   const requests = [
-    { texts: ['TASK-1', out(1), 'TASK-2'], status: 200, isCut: false },
-    { texts: [2, 3, 4, 5, 6, 7].map(out), status: 400, isCut: false },
-    { texts: [out(8)], status: 400, isCut: false },
-    { texts: [`TASK-3 ${words(size / 8)}`, out(9)], status: 200, isCut: true },
+    { texts: ['TASK-1', out(1), 'TASK-2'], isCut: false },
+    { texts: [2, 3, 4, 5, 6, 7].map(out), isCut: true },
+    { texts: [out(8)], isCut: true },
+    { texts: [`TASK-3 ${words(size / 8)}`, out(9)], isCut: true },
   ];
-  for (const { texts, status, isCut } of requests) {
+  for (const { texts, isCut } of requests) {
     const sent = await send(...texts);
-    assertTaskOrRefusal(sent);
-    assert.deepEqual([sent.status, sent.headers.has('fastpaca-cut')], [status, isCut]);
+    assertTask(sent);
+    assert.equal(sent.headers.has('fastpaca-cut'), isCut);
   }
 });
 
@@ -86,61 +83,31 @@ rule('a chat of one template is cut, and a replay tells of the cut', async ({ na
   assert.equal(headers.get('fastpaca-cut'), 'true');
 });
 
-rule('a budget that was set holds, with a warning if it may cost a task', async (chat) => {
+rule('a budget that was set holds, and the task stays', async (chat) => {
   const steps = [1, 2, 3, 4].flatMap((i) => [
     `Step ${i} of ${chat.name}`,
     `OUT-${i} ${words(500)}`,
   ]);
   const texts = ['TASK-1', ...steps];
-  const keyed = { 'fastpaca-budget': '1000', 'idempotency-key': chat.name };
-  const { headers } = await chat.ask(texts, 'Done', keyed);
-  assert.match(headers.get('fastpaca-warning') ?? '', /agent's task/);
-  assert.deepEqual(namesIn(gateway.model.seen.at(-1)?.text ?? ''), ['OUT-4']);
-  const replay = await chat.send(texts, () => assert.fail('the model was asked again'), keyed);
-  gateway.model.next.length = 0;
-  assert.equal(replay.headers.get('fastpaca-warning'), headers.get('fastpaca-warning'));
+  await chat.ask(texts, 'Done', { 'fastpaca-budget': '1000' });
+  assert.deepEqual(namesIn(gateway.model.seen.at(-1)?.text ?? ''), ['TASK-1', 'OUT-4']);
   assert.deepEqual(await chat.stored(), [[...texts, 'Done']]);
 });
 
-rule('a budget that was set allows that cut for a smaller model too', async ({ name, way }) => {
-  const send = agent(name, way, 3000, { budget: '50000' });
+rule('a chat that looks like an agent goes on', async ({ name, way }) => {
+  const send = agent(name, way, 3000);
   const page = (i: number) => `Translate this: OUT-${i} ${words(500)}`;
   // The first call learns the model's size from a refusal, and the second call knows it.
-  for (const texts of [['TASK-1', ...[1, 2, 3, 4, 5, 6, 7].map(page)], [page(8)]]) {
-    const { status, headers } = await send(...texts);
-    assert.equal(status, 200);
-    assert.match(headers.get('fastpaca-warning') ?? '', /agent's task/);
-  }
+  for (const texts of [['TASK-1', ...[1, 2, 3, 4, 5, 6, 7].map(page)], [page(8)]])
+    assertTask(await send(...texts));
 });
 
-rule("a summary stands for an agent's task", async (chat) => {
-  const step = (i: number) => [`Step ${i} of ${chat.name}`, `OUT-${i} ${words(500)}`];
-  const texts = ['TASK-1', ...[1, 2, 3, 4].flatMap(step)];
-  const budget = { 'fastpaca-budget': '3000' };
-  const { headers } = await chat.ask(texts, `Step 5 of ${chat.name}`, budget);
-  const text = `${SUMMARY_PREFIX}the files are half counted.`;
-  const context = `${gateway.url}/v1/contexts/${headers.get('fastpaca-context')}`;
-  const replacement = [{ role: 'user', parts: [{ type: 'text', text }] }];
-  assert.equal((await call(`${context}/compact`, 'POST', { replacement })).status, 200);
-
-  const gets = async (...steps: number[]) => {
-    const next = `Step ${5 + steps.length} of ${chat.name}`;
-    const answer = await chat.ask([...texts, ...steps.flatMap(step)], next, budget);
-    assert.ok(!answer.headers.has('fastpaca-warning'));
-    return gateway.model.seen.at(-1)?.text ?? '';
-  };
-  const got = await gets(5);
-  assert.deepEqual(namesIn(got), ['OUT-5']);
-  assert.ok(got.includes(text));
-
-  // The question of a failed call is taken back, and leaves a gap in the seqs.
-  const fail = (seen: Seen) => json(seen, { error: { message: 'Overloaded' } }, 500);
-  await chat.send([...texts, ...[5, 6].flatMap(step)], fail, budget);
-  assert.deepEqual(namesIn(await gets(5, 6)), ['OUT-5', 'OUT-6']);
-  // These push out messages that the summary does not cover.
-  const later = [5, 6, 7, 8, 9, 10, 11, 12].flatMap(step);
-  const warned = await chat.ask([...texts, ...later], 'Done', budget);
-  assert.ok(warned.headers.has('fastpaca-warning'));
+rule('an agent keeps a long task beside outputs that begin differently', async ({ name, way }) => {
+  const send = agent(name, way, way.padding === '' ? 4000 : 18_000);
+  const output = (word: string, i: number) => `${word} OUT-${i} ${words(way.padding ? 2500 : 400)}`;
+  await send(`TASK-1 ${words(way.padding === '' ? 1100 : 5000)}`);
+  const openings = 'one two three four five six seven eight nine ten'.split(' ');
+  for (const text of openings.map(output)) assertTask(await send(text));
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
@@ -172,9 +139,8 @@ for (const url of ['apps', 'contexts'] as const) {
       let misses = 0;
       for (const text of texts) {
         const sent = await send(text);
-        const { status, got, asked } = sent;
-        assertTaskOrRefusal(sent);
-        assert.equal(status, 200);
+        const { got, asked } = sent;
+        assertTask(sent);
         assert.ok(namesIn(got).length >= Math.min(4, namesIn(asked).length));
         if (!namesIn(got).join().startsWith(before)) misses++;
         before = namesIn(got).join();

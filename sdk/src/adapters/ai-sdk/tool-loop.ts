@@ -7,6 +7,7 @@ import type { Context } from '../../client/context.ts';
 import type { ProviderWindow } from '../../client/types.ts';
 import { sortedJson } from '../history.ts';
 import { watchCache } from './auto-cache.ts';
+import { withBackgroundResults } from './background-results.ts';
 import type { Writer } from './drafts.ts';
 import type { WindowName } from './messages.ts';
 import { saveAnswer, type Placement, type SaveOptions } from './save-answer.ts';
@@ -62,7 +63,8 @@ export function watchLoop({ chat, writer, placement, window, chunks, options, re
     // The answer outlives a store that is away.
     const next = await checkpoint().catch((error) => report(error).then(() => null));
     if (next === null) return {};
-    const { messages, instructions } = await promptOf(chat, next, options);
+    const { messages: stored, instructions } = await promptOf(chat, next, options);
+    const messages = withBackgroundResults(stored, step.responseMessages);
     // Instructions that the application's prepareStep has set stay as long as they can.
     const isSame = JSON.stringify(next.system) === JSON.stringify(window.system);
     // So do its messages.

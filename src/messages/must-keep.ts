@@ -1,0 +1,60 @@
+/**
+ * The definition of what a cut must keep, beside the system prompt, the newest question and the
+ * newest step. Stored windows (contexts/window/find-kept.ts), and so `for=` and the adapters, use
+ * it, and so do the gateway's cuts of a request (gateway/prompts/cut-request.ts).
+ *
+ *   open calls   calls that the provider marks as running or asynchronous, until their outcome
+ *   directives   changes of tools, capabilities or settings that are in force (directives.ts)
+ *   the task     the user's messages that are no outputs of an agent (agent-outputs.ts), newest
+ *                first, within their share of the budget (contexts/window/tasks.ts)
+ *
+ * Apply reads these rules, so a change of them needs a new command format.
+ */
+import { asObject, type JsonObject } from '../base/json.ts';
+import { directivesInForce, LOADING_TOOLS, type DirectiveMessage } from './directives.ts';
+import { partType } from './part-types.ts';
+import { classifyPart, PartRole } from './tool-parts.ts';
+
+/** Matches the JSON of every call or result that `leavesOpen`, or that is a directive. */
+export const STANDING_TOOL_PART = new RegExp(`"(?:async|running|${LOADING_TOOLS.join('|')})"`);
+
+/** An asynchronous call of the Responses API. The model goes on without its output. */
+export function isAsyncCall(part: JsonObject): boolean {
+  return part['async'] === true && classifyPart(part).role === PartRole.call;
+}
+
+/** A result of Claude's Messages API, or of the AI SDK for it, after which more results follow. */
+export function isRunningResult(part: JsonObject): boolean {
+  const type = partType(part);
+  if (type === 'tool_result') return part['status'] === 'running';
+  const { status } = asObject(asObject(part['providerOptions'])['anthropic']);
+  return type === 'tool-result' && status === 'running';
+}
+
+/** Whether a call is open if this is its newest part. */
+export function leavesOpen(part: JsonObject): boolean {
+  return isAsyncCall(part) || isRunningResult(part);
+}
+
+/**
+ * The places of the directives in force and of the newest part of each open call, ascending. A
+ * message with a result stays together with its call.
+ */
+export function standingMessages(
+  messages: Iterable<readonly [number, DirectiveMessage]>,
+): number[] {
+  const open = new Map<string, number>();
+  function* noting() {
+    for (const entry of messages) {
+      const [place, { parts }] = entry;
+      for (const part of parts) {
+        const { callId } = classifyPart(part);
+        if (leavesOpen(part)) open.set(callId, place);
+        else open.delete(callId);
+      }
+      yield entry;
+    }
+  }
+  const directives = directivesInForce(noting());
+  return [...new Set([...directives, ...open.values()])].toSorted((a, b) => a - b);
+}

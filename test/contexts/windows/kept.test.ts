@@ -1,0 +1,97 @@
+/** Cuts and reads of any conversation keep its open calls and its directives in force. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { NewMessage, Policy } from '../../../src/contexts/index.ts';
+import {
+  append,
+  assistant,
+  call,
+  created,
+  message,
+  policy,
+  result,
+  user,
+  type MemoryRows,
+  type Part,
+} from '../../support/contexts-fixture.ts';
+import { checkSums } from '../models/edits.ts';
+
+const start = (change: Partial<Policy> = {}) =>
+  created({ tokenBudget: 2000, triggerRatio: 1, policy: policy(change) }, [user()]);
+const running = (id: string): Part => ({ ...result(id), status: 'running' });
+const results = (...parts: Part[]) => message('user', parts);
+const update = (fields: object) => assistant({ type: 'configuration_update', ...fields });
+const record = (type: string, fields = {}) => results({ type, part_kind: type, ...fields });
+const bedrockRemoval = (name: string) => ({ toolRemoval: { tool: { name } } }) as never;
+const seqsOf = (rows: MemoryRows, budget: number | null = null) =>
+  rows.window(budget).elements.map(({ seq }) => seq);
+
+function add(rows: MemoryRows, ...messages: NewMessage[]): void {
+  for (const each of messages) rows.run(append([each]));
+  checkSums(rows, 'after an append');
+}
+
+function chat(rows: MemoryRows): void {
+  for (let turn = 0; turn < 12; turn++) add(rows, user(400), assistant());
+}
+
+for (const strategy of ['last_n', 'skip_parts'] as const) {
+  test(`${strategy} keeps a running call until its outcome, and no longer`, () => {
+    const rows = start({ strategy });
+    add(rows, assistant(call('slow')), results(running('slow')), assistant());
+    chat(rows);
+    for (const budget of [null, 500]) assert.deepEqual(seqsOf(rows, budget).slice(0, 2), [2, 3]);
+    add(rows, results(result('slow')));
+    assert.deepEqual([seqsOf(rows, 500)[0], seqsOf(rows, 500).at(-1)], [2, rows.head.lastSeq]);
+    chat(rows);
+    assert.ok(seqsOf(rows).every((seq) => seq > 29));
+  });
+}
+
+test('an asynchronous call stays without a result, and an ordinary one leaves', () => {
+  const rows = start();
+  add(rows, assistant({ ...call('slow'), async: true }), user(), assistant(call('forgotten')));
+  chat(rows);
+  assert.deepEqual(
+    seqsOf(rows).filter((seq) => seq <= 4),
+    [2],
+  );
+  add(rows, results(result('forgotten')));
+  assert.equal(seqsOf(rows).at(-1), rows.head.lastSeq, 'a result outlasts its call');
+});
+
+test('background calls that overlap do not prevent cuts', () => {
+  const rows = start();
+  for (let step = 1; step <= 40; step++) {
+    const parts = [running(`${step}`), ...(step > 1 ? [result(`${step - 1}`)] : [])];
+    add(rows, assistant(call(`${step}`)), message('user', parts, { each: 150 }));
+    assert.ok(rows.head.window.tokens <= 2000, `step ${step}`);
+  }
+});
+
+test('only a later value of the same setting replaces a directive', () => {
+  const rows = start();
+  const removal = (name: string) => update({ tools: { remove: [{ name }] } });
+  const effort = (level: string) => update({ reasoning: { effort: level } });
+  const lasting = [
+    removal('refund'),
+    removal('search'),
+    update({ novel: 1 }),
+    update({ novel: 2 }),
+    record('capability-load-delta', { unloaded: ['refunds'] }),
+    record('tool-availability-delta', { tools_removed: ['refund'] }),
+    message('system', [bedrockRemoval('refund')]),
+    message('system', [bedrockRemoval('search')]),
+  ];
+  add(rows, effort('low'), ...lasting, effort('high'));
+  chat(rows);
+  const early = seqsOf(rows, 600).filter((seq) => seq <= 13);
+  assert.deepEqual(early, [3, 4, 5, 6, 7, 8, 9, 10, 11]);
+});
+
+test('command format 11 keeps the released rule', () => {
+  const rows = Object.assign(start(), { format: 11 });
+  add(rows, assistant(call('slow')), results(running('slow')));
+  chat(rows);
+  assert.deepEqual([rows.head.keptSince, seqsOf(rows).includes(2)], [undefined, false]);
+});

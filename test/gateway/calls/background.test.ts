@@ -1,0 +1,138 @@
+/** Tools that run in the background, and the check that a prompt has the request's newest messages. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { json, say } from '../../support/model/index.ts';
+import { call } from '../../support/processes.ts';
+import { answer, assistant, result, startClaude, use, user, type Json } from '../claude/setup.ts';
+
+const { model, url, got, get } = await startClaude();
+const PAGE = 'word '.repeat(500);
+const BUDGET = { 'fastpaca-budget': '3000' };
+const WAYS = [
+  { base: 'apps', sendsHistory: true },
+  { base: 'contexts', sendsHistory: true },
+  { base: 'contexts', sendsHistory: false },
+];
+
+for (const { base, sendsHistory } of WAYS) {
+  const way = `${base}, ${sendsHistory ? 'whole history' : 'new messages'}`;
+
+  test(`a running tool outlasts cuts, and its outcome keeps its place (${way})`, async () => {
+    const name = `running-${base}-${sendsHistory}`;
+    const history: Json[] = [];
+    const send = async (message: Json, next: string) => {
+      history.push(message);
+      model.next.push((seen) => answer(seen, [use(next)], 'tool_use'));
+      const messages = sendsHistory ? history : [message];
+      const body = { model: 'claude-haiku-4-5', max_tokens: 100, messages };
+      const { status } = await call(`${url}/v1/${base}/${name}/v1/messages`, 'POST', body, BUDGET);
+      assert.equal(status, 200);
+      history.push(assistant(use(next)));
+      return JSON.parse(JSON.stringify(got()['messages'], withoutMarks)) as Json[];
+    };
+    const started = user({ ...result('slow', 'started'), status: 'running' });
+    await send({ role: 'user', content: 'Run the tests.' }, 'slow');
+    await send(started, 'read0');
+    for (let step = 0; step < 9; step++)
+      await send(user(result(`read${step}`, PAGE)), `read${step + 1}`);
+    const last = user({ ...result('slow', '1 failed'), status: 'completed' }, result('read9'));
+    const prompt = await send(last, 'more');
+    assert.ok(prompt.length < history.length - 1, 'it is cut');
+    assert.deepEqual(prompt.slice(1, 3), [assistant(use('slow')), started]);
+    assert.deepEqual(prompt.slice(-2), [assistant(use('read9')), last]);
+  });
+
+  test(`an asynchronous call outlasts cuts, and its output comes last (${way})`, async () => {
+    const name = `async-${base}-${sendsHistory}`;
+    const slow = {
+      type: 'function_call',
+      id: 'fc_1',
+      call_id: 's',
+      name: 'f',
+      arguments: '{}',
+      async: true,
+    };
+    const history: Json[] = [];
+    const send = async (item: Json, output: Json) => {
+      history.push(item);
+      model.next.push((seen) => json(seen, { status: 'completed', output: [output] }));
+      const body = { model: 'gpt-4o', input: sendsHistory ? history : [item] };
+      const { status } = await call(`${url}/v1/${base}/${name}/responses`, 'POST', body, BUDGET);
+      assert.equal(status, 200);
+      history.push(output);
+      return got()['input'] as Json[];
+    };
+    const said = (text: string) => ({
+      type: 'message',
+      role: 'assistant',
+      content: [{ type: 'output_text', text }],
+    });
+    await send({ role: 'user', content: `Deploy ${name}.` }, slow);
+    for (let step = 0; step < 9; step++)
+      await send({ role: 'user', content: `${step} ${PAGE}` }, said(`Answer ${step}`));
+    const outcome = { type: 'function_call_output', call_id: 's', output: 'deployed' };
+    const prompt = await send(outcome, said('Done'));
+    assert.ok(prompt.length < history.length - 1, 'it is cut');
+    assert.deepEqual(
+      prompt.filter((item) => item['call_id'] === 's'),
+      [slow, outcome],
+    );
+    assert.deepEqual(prompt.at(-1), outcome);
+  });
+}
+
+function withoutMarks(name: string, value: unknown): unknown {
+  return name === 'cache_control' ? undefined : value;
+}
+
+test('other formats get a later result as text in its place', async () => {
+  const messages = [
+    { role: 'user', content: 'Run the tests.' },
+    assistant(use('slow')),
+    user({ ...result('slow', 'started'), status: 'running' }),
+    { role: 'assistant', content: 'They run.' },
+    user(result('slow', '1 failed')),
+  ];
+  await call(`${url}/v1/contexts/formats`, 'PUT', {});
+  for (const message of messages)
+    await call(`${url}/v1/contexts/formats/messages`, 'POST', { message });
+  const shown = async (format: string) =>
+    (await get(`formats/context?for=${format}&cache=none`))['messages'] as Json[];
+  const claude = await shown('anthropic');
+  assert.deepEqual([claude[2], claude[4]], [messages[2], messages[4]]);
+  assert.deepEqual((await shown('openai')).at(-1), {
+    role: 'user',
+    content: '[result of a background call] read (slow): 1 failed',
+  });
+});
+
+test('all messages after the last answer reach the model, whatever the budget', async () => {
+  const asked = [1, 2, 3, 4, 5, 6, 7].map((i) => ({
+    role: 'user',
+    content: `${i} ${PAGE}`.trim(),
+  }));
+  const messages = [
+    { role: 'user', content: 'Hi' },
+    { role: 'assistant', content: 'Yes?' },
+    ...asked,
+  ];
+  for (const base of ['apps', 'contexts']) {
+    model.next.push((seen) => say(seen, 'Done'));
+    const body = { model: 'gpt-4o', messages };
+    await call(`${url}/v1/${base}/many/chat/completions`, 'POST', body, BUDGET);
+    assert.deepEqual(got()['messages'].slice(-asked.length), asked);
+  }
+});
+
+test('a call fails before the model is asked if its window lacks such a message', async () => {
+  const messages = Array.from({ length: 600 }, (_, i) => ({ role: 'user', content: `<${i}>` }));
+  const before = model.seen.length;
+  const { status, text } = await call(
+    `${url}/v1/contexts/too-many/chat/completions`,
+    'POST',
+    { model: 'gpt-4o', messages },
+    { 'fastpaca-budget': '500' },
+  );
+  assert.deepEqual([status, model.seen.length], [400, before]);
+  assert.match(text, /Message \d+ of the request follows the last answer/);
+});
