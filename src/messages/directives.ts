@@ -26,6 +26,15 @@ const SINGLE_VALUES = [
   'output_config.format',
 ];
 
+/** Options of @ai-sdk/anthropic and @ai-sdk/openai, and which of their changes stay. */
+const SDK_OPTIONS: ReadonlyMap<string, SettingChange['stays']> = new Map([
+  ['toolChanges', 'all'],
+  ['additionalTools', 'all'],
+  ['effort', 'newest'],
+  ['reasoningEffortUpdate', 'newest'],
+  ['textFormatUpdate', 'newest'],
+]);
+
 export interface DirectiveMessage {
   readonly role: string;
   readonly parts: readonly JsonObject[];
@@ -56,10 +65,20 @@ export function settingChanges(message: DirectiveMessage): SettingChange[] {
   const { role, parts, metadata, spelt } = message;
   const changes = parts.flatMap(changesOfPart);
   if (speakerNamed(role) !== 'system') return changes;
-  const { output_config, tools } =
+  const { output_config, tools, providerOptions } =
     spelt?.message ?? asObject(asObject(metadata?.['fastpaca_spelling'])['message']);
   if (Array.isArray(tools)) changes.push({ subject: JSON.stringify(tools), stays: 'ends' });
-  return [...changes, ...changesOfGroups({ output_config })];
+  return [...changes, ...changesOfGroups({ output_config }), ...changesOfOptions(providerOptions)];
+}
+
+/** The `providerOptions` of a system message of the AI SDK. */
+function changesOfOptions(providerOptions: unknown): SettingChange[] {
+  return Object.entries(asObject(providerOptions)).flatMap(([provider, options]) =>
+    Object.entries(asObject(options)).flatMap(([name, value]): SettingChange[] => {
+      const stays = SDK_OPTIONS.get(name);
+      return stays && value != null ? [{ subject: `${provider}.${name}`, value, stays }] : [];
+    }),
+  );
 }
 
 function changesOfPart(part: JsonObject): SettingChange[] {

@@ -10,13 +10,15 @@
  *
  * Apply reads these rules, so a change of them needs a new command format.
  */
-import { asObject, type JsonObject } from '../base/json.ts';
+import { asObject, listIn, type JsonObject } from '../base/json.ts';
 import { directivesInForce, LOADING_TOOLS, type DirectiveMessage } from './directives.ts';
 import { partType } from './part-types.ts';
 import { classifyPart, PartRole } from './tool-parts.ts';
 
-/** Matches the JSON of every call or result that `leavesOpen`, or that is a directive. */
-export const STANDING_TOOL_PART = new RegExp(`"(?:async|running|${LOADING_TOOLS.join('|')})"`);
+/** Matches the JSON of every call, result or compaction that may have to stay. */
+export const STANDING_TOOL_PART = new RegExp(
+  `"(?:async|running|willContinue|tool_changes|${LOADING_TOOLS.join('|')})"`,
+);
 
 /** An asynchronous call of the Responses API. The model goes on without its output. */
 export function isAsyncCall(part: JsonObject): boolean {
@@ -31,9 +33,19 @@ export function isRunningResult(part: JsonObject): boolean {
   return type === 'tool-result' && status === 'running';
 }
 
+/** A response of Gemini's non-blocking function, after which more responses follow. */
+export function isContinuedResult(part: JsonObject): boolean {
+  return asObject(part['functionResponse'])['willContinue'] === true;
+}
+
+/** Claude's summary takes the place of the changes of tools in the messages that it replaces. */
+function recordsToolChanges({ type, tool_changes: changes }: JsonObject): boolean {
+  return type === 'compaction' && listIn(changes).length > 0;
+}
+
 /** Whether a call is open if this is its newest part. */
 export function leavesOpen(part: JsonObject): boolean {
-  return isAsyncCall(part) || isRunningResult(part);
+  return isAsyncCall(part) || isRunningResult(part) || isContinuedResult(part);
 }
 
 /**
@@ -44,6 +56,7 @@ export function standingMessages(
   messages: Iterable<readonly [number, DirectiveMessage]>,
 ): number[] {
   const open = new Map<string, number>();
+  let summary: number[] = [];
   function* noting() {
     for (const entry of messages) {
       const [place, { parts }] = entry;
@@ -51,10 +64,11 @@ export function standingMessages(
         const { callId } = classifyPart(part);
         if (leavesOpen(part)) open.set(callId, place);
         else open.delete(callId);
+        if (recordsToolChanges(part)) summary = [place];
       }
       yield entry;
     }
   }
   const directives = directivesInForce(noting());
-  return [...new Set([...directives, ...open.values()])].toSorted((a, b) => a - b);
+  return [...new Set([...directives, ...summary, ...open.values()])].toSorted((a, b) => a - b);
 }

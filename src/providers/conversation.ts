@@ -28,10 +28,10 @@ interface TextContent {
   readonly later?: LaterResult;
 }
 
-/** `call` has only this result. `after`: the call was asynchronous, or its first result said that it is running. */
+/** `call` has only this result. `after`: the call was asynchronous, or its first result said that it is running (Claude) or continues (Gemini). */
 export interface LaterResult {
   readonly call: Call;
-  readonly after: 'async' | 'running';
+  readonly after: 'async' | 'running' | 'continued';
 }
 
 /** An image, a document or a recording. One of `data`, `url` and `fileIds` is not empty. */

@@ -13,7 +13,7 @@
  */
 import { isDirective } from '../messages/directives.ts';
 import { fitsWithoutId } from '../messages/call-pairs.ts';
-import { isAsyncCall, isRunningResult } from '../messages/must-keep.ts';
+import { isAsyncCall, isContinuedResult, isRunningResult } from '../messages/must-keep.ts';
 import { NOTES } from '../messages/notes.ts';
 import { speakerNamed, type Speaker } from '../messages/roles.ts';
 import { NO_ID } from '../messages/tool-parts.ts';
@@ -439,6 +439,7 @@ export class TurnBuilder {
   /** Null if a result of this call belongs directly behind it. */
   private backgroundOf({ results: [first], part, turn }: Call): LaterResult['after'] | null {
     if (first !== undefined && isRunningResult(first.value)) return 'running';
+    if (first !== undefined && isContinuedResult((first.native ?? first).value)) return 'continued';
     return isAsyncCall(part.value) && turn !== this.turns.at(-1) ? 'async' : null;
   }
 

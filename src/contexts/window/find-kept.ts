@@ -129,7 +129,8 @@ function seqsIn({ window, lastSeq }: Input): number[] {
 
 /** Whether only the text of the part tells if its message must stay. */
 function isRead({ kind, role }: PartInfo): boolean {
-  return role === PartRole.call || role === PartRole.result || isDirectiveKind(untagged(kind));
+  if (role === PartRole.call || role === PartRole.result) return true;
+  return isDirectiveKind(untagged(kind)) || untagged(kind) === 'compaction';
 }
 
 /** Cheap filter that parses nothing. */

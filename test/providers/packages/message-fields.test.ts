@@ -144,3 +144,53 @@ it('a note for one turn leaves the other formats with the next message of the us
     }
   }
 });
+
+describe('further open calls and directives', () => {
+  const afterCuts = (...messages: object[]): string => {
+    const store = appended([user('Hi'), ...messages], { tokenBudget: 2000 });
+    for (let i = 0; i < 6; i++) add(store, assistant('x'.repeat(900)), user('More.'));
+    return store.text({});
+  };
+  const system = (content: string, providerOptions: object) => ({
+    role: 'system',
+    content,
+    providerOptions,
+  });
+  const response = (output: string, willContinue: boolean) => ({
+    role: 'user',
+    parts: [{ functionResponse: { id: 'a', name: 'watch', response: { output }, willContinue } }],
+  });
+  const call = { role: 'model', parts: [{ functionCall: { id: 'a', name: 'watch', args: {} } }] };
+
+  it("cuts keep the AI SDK's changes of tools, and its newest effort", () => {
+    const window = afterCuts(
+      system('', { anthropic: { toolChanges: [{ type: 'tool_removal', toolName: 'refund' }] } }),
+      system('', { openai: { additionalTools: ['search'] } }),
+      system('', { anthropic: { effort: 'low' } }),
+      system('', { anthropic: { effort: 'max' } }),
+    );
+    assert.match(window, /refund.*search.*"max"/);
+    assert.doesNotMatch(window, /"low"/);
+  });
+
+  it("cuts keep Claude's newest summary if it records changes of tools", () => {
+    const summary = (content: string, tool_changes: object[]) => ({
+      role: 'assistant',
+      parts: [{ type: 'compaction', content, tool_changes }],
+    });
+    const [old, changes] = [user('Next'), [{ type: 'tool_removal', tool }]];
+    const window = afterCuts(summary('FIRST', changes), old, summary('SECOND', changes), old);
+    assert.match(window, /SECOND/);
+    assert.doesNotMatch(window, /FIRST/);
+    assert.doesNotMatch(afterCuts(summary('PLAIN', []), old), /PLAIN/);
+  });
+
+  it("Gemini's call stays open while its responses continue, and they keep their places", () => {
+    assert.match(afterCuts(call, response('ONE', true)), /functionCall/);
+    assert.doesNotMatch(afterCuts(call, response('ONE', false)), /functionCall/);
+    const steps = [call, response('ONE', true), assistant('WAIT'), response('TWO', false)];
+    const store = appended([user('Hi'), ...steps]);
+    for (const provider of PROVIDERS)
+      assert.match(JSON.stringify(sent(provider, store)), /ONE.*WAIT.*TWO/, provider);
+  });
+});
