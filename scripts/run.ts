@@ -36,6 +36,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'conversations',
       'edits',
       'mistral',
+      'prompts',
       'providers',
       'tokens',
       'validators',
