@@ -22,7 +22,7 @@ describe('windows of Pydantic AI', () => {
   async function render(provider: string, messages: readonly object[]): Promise<string> {
     const url = `${cluster.node(0).url}/v1/contexts/${randomUUID()}`;
     await call(`${url}/messages`, 'POST', { create: true, messages });
-    const response = await fetch(`${url}/context?for=${provider}`);
+    const response = await fetch(`${url}/context?for=${provider}&cache=none`);
     assert.equal(response.status, 200);
     return response.text();
   }
