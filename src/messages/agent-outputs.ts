@@ -8,7 +8,8 @@
  *   unlabelled   no such word, and most messages are long
  *   files        an agent with tool calls gets its outputs as results, except for screenshots
  *
- * A message that begins like the first task is another one of its kind, and no output.
+ * A message that begins like the first task is another one of its kind, and no output. So is one
+ * that repeats its heading: smolagents joins "New task:" to the last output of the task before.
  * Apply reads these rules, so a change of them needs a new command format.
  */
 import { asObject } from '../base/json.ts';
@@ -19,15 +20,19 @@ const NAMED =
 const NAMED_LABEL = 'an output';
 /** Three characters, and the rest of their word. */
 const LABEL = /^.{0,2}(?:\p{L}+|.)/su;
-/** The characters of a text that the guess reads. */
+/** A line that announces a task, as in the first task. */
+const HEADING = /^[^\n:]{1,40}:(?=\n)/;
+/** That of smolagents, for a window that no longer has the first task. */
+const USUAL_HEADING = 'New task:';
+/** The characters of a text that its label is taken from. */
 const OPENING_CHARS = 64;
 
 export interface Asked {
   readonly tokens: number;
   /** The message has tool results as well as the user's text. */
   readonly isRemark: boolean;
-  /** Its first text; undefined if it has only files. */
-  readonly opening: string | undefined;
+  /** Its texts; undefined if it has only files. */
+  readonly text: string | undefined;
 }
 
 interface Conversation {
@@ -36,10 +41,11 @@ interface Conversation {
   readonly hasTools: boolean;
 }
 
-/** The first text of a message's parts. */
-export function openingOf(parts: readonly unknown[]): string | undefined {
+/** The texts of a message's parts as one; undefined if it has none. */
+export function joinedText(parts: readonly unknown[]): string | undefined {
   const texts = parts.map((part) => asObject(part)['text']);
-  return texts.filter((text) => typeof text === 'string').find((text) => text.trim() !== '');
+  const joined = texts.filter((text) => typeof text === 'string').join('\n');
+  return joined.trim() || undefined;
 }
 
 /** `later`: the user's messages after the first answer. */
@@ -47,13 +53,15 @@ export function guessOutputs<T extends Asked>(
   later: readonly T[],
   { first, hasTools }: Conversation,
 ): ReadonlySet<T> {
-  const taskLabel = first?.opening === undefined ? undefined : labelOf(first.opening);
-  const files = later.filter(({ opening, isRemark }) => opening === undefined && !isRemark);
+  const taskLabel = first?.text === undefined ? undefined : labelOf(first.text);
+  const files = later.filter(({ text, isRemark }) => text === undefined && !isRemark);
   if (hasTools) return new Set(files);
   const texts = later.flatMap((message) =>
-    message.opening === undefined ? [] : { message, label: labelOf(message.opening) },
+    message.text === undefined ? [] : { message, label: labelOf(message.text) },
   );
-  const others = texts.filter(({ label }) => label !== taskLabel);
+  const heading = HEADING.exec(first?.text ?? '')?.[0] ?? USUAL_HEADING;
+  const hasHeading = ({ text }: Asked) => text?.includes(`\n${heading}\n`);
+  const others = texts.filter(({ message, label }) => label !== taskLabel && !hasHeading(message));
   const long = others.filter(
     ({ message, label }) => label === NAMED_LABEL || message.tokens > SHORT_TOKENS,
   );
@@ -69,7 +77,7 @@ export function guessOutputs<T extends Asked>(
 }
 
 /** Numbers are normalised, so that "1. …" and "2. …" have the same label. */
-function labelOf(opening: string): string {
-  const text = opening.trimStart().slice(0, OPENING_CHARS);
+function labelOf(whole: string): string {
+  const text = whole.slice(0, OPENING_CHARS);
   return NAMED.test(text) ? NAMED_LABEL : (LABEL.exec(text.replaceAll(/\d+/g, '0'))?.[0] ?? '');
 }

@@ -16,6 +16,7 @@ const CASES: [name: string, asked: string[], hasTools?: boolean][] = [
   ['one long message in a chat', ['Hi', 'Look…', 'Why?', 'And?']],
   ['questions of one template', ['Context: none', 'Context: a…', 'Context: b…']],
   ['numbered questions', ['Q1 …', 'Q2 …', 'Q30 …']],
+  ['a task that is joined to an output', ['Job:\nCount.', 'Output: 1!', 'Output: 2\nJob:\nRead.', 'Output: 3!']],
   ['screenshots', ['Book it.', FILE, FILE]],
   ['an agent with tools', ['Book it.', 'Also…', 'Also…', 'Error: mine', FILE], true],
 ];
@@ -23,15 +24,15 @@ const CASES: [name: string, asked: string[], hasTools?: boolean][] = [
 for (const [name, texts, hasTools = false] of CASES) {
   test(`the outputs among ${name}`, () => {
     const [first, ...later] = texts.map((text) => ({
-      text,
-      opening: text === FILE ? undefined : text,
+      given: text,
+      text: text === FILE ? undefined : text,
       tokens: text.includes(LONG) ? 500 : 10,
       isRemark: false,
     }));
     const outputs = guessOutputs(later, { first, hasTools });
     assert.deepEqual(
       later.filter((message) => outputs.has(message)),
-      later.filter(({ text }) => text.endsWith('!')),
+      later.filter(({ given }) => given.endsWith('!')),
     );
   });
 }

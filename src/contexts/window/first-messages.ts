@@ -12,7 +12,7 @@
  */
 import { textOf } from '../../base/codec.ts';
 import { listIn, parseOr } from '../../base/json.ts';
-import { guessOutputs, openingOf } from '../../messages/agent-outputs.ts';
+import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import type { TaskRules } from '../records/window-history.ts';
@@ -158,7 +158,7 @@ function outputsAmong(
   const read = (message: UserMessage) => {
     // The guess needs no text of a remark, and its results may be long.
     const parts = message.isRemark ? [] : listIn(parseOr(message.partsJson(), null));
-    return { ...message, opening: openingOf(parts) };
+    return { ...message, text: joinedText(parts) };
   };
   const outputs = guessOutputs(later.map(read), { first: firstTask && read(firstTask), hasTools });
   return new Set([...outputs].map(({ seq }) => seq));

@@ -10,7 +10,7 @@
  * from the window, because the stored history may differ from the request's. So are the open calls
  * and directives (standing-steps.ts).
  */
-import { guessOutputs, openingOf } from '../../messages/agent-outputs.ts';
+import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
 import { isDirective } from '../../messages/directives.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
@@ -162,7 +162,7 @@ function outputsIn(
   const end = asked.findLastIndex(({ index }) => index < tailStart) + 1 + GUESSED_IN_TAIL;
   const read = asked
     .slice(0, end)
-    .map((message) => ({ ...message, opening: openingOf(request[message.index]?.parts ?? []) }));
+    .map((message) => ({ ...message, text: joinedText(request[message.index]?.parts ?? []) }));
   const first = read.findLast(({ index }) => index < openingEnd);
   const later = read.filter(({ index }) => index >= openingEnd);
   const outputs = guessOutputs(later, { first, hasTools: request.some(hasResults) });

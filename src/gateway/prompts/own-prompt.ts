@@ -52,7 +52,10 @@ export class OwnPrompt extends Prompt {
   async shorten(share: number): Promise<boolean> {
     if (this.call.cuts === 'never') return false;
     const cut = await this.#choose({ budget: this.tokens * share, tokensOf: tokensByBytes });
-    return tokensByBytes(cut) < this.tokens && this.#use(cut);
+    if (tokensByBytes(cut) < this.tokens) return this.#use(cut);
+    // The newest step leaves no space for the tasks' share. Only the least cut can save the chat.
+    const least = await this.#search({ budget: 1, tokensOf: tokensByBytes });
+    return tokensByBytes(least) < this.tokens && this.#use(least);
   }
 
   override facts() {

@@ -64,16 +64,16 @@ for (const [name, size, refuse, questionWords] of [
   });
 }
 
-test('an agent that sends its outputs as the user has its task, or is refused', async () => {
+test('an agent that sends its outputs as the user keeps its task, and goes on', async () => {
   const { state, turn } = play('agent', 2000, stating(2000));
   state.history = [system('S'), user('Task'), assistant(telling('A0'))];
-  const statuses = new Set<number>();
+  let cuts = 0;
   for (let n = 0; n < 12; n++) {
     const { status, isWhole } = await turn();
-    assert.ok(isWhole);
-    statuses.add(status);
+    assert.deepEqual([status, got()[1]], [200, user('Task')]);
+    if (!isWhole) cuts++;
   }
-  assert.deepEqual([...statuses], [200, 400]);
+  assert.ok(cuts > 0);
 });
 
 test('a listed size cuts nothing, so that a program can compact near it', async () => {
@@ -160,14 +160,17 @@ test('a cut for Gemma has no two questions in a row', async () => {
   );
 });
 
-test('a result that is too large for the model spoils no later question', async () => {
+test('a result that is too large for the model leaves only once it has been answered', async () => {
   const { state, turn } = play('spoilt', 3000, stating(3000));
   const calling = {
     ...assistant(''),
     tool_calls: [{ id: 'call_1', type: 'function', function: { name: 'read', arguments: '{}' } }],
   };
   const result = { role: 'tool', tool_call_id: 'call_1', content: words(9000) };
+  const before = [...state.history];
   state.history.push(calling, result);
+  assert.equal((await turn()).status, 400);
+  state.history = [...before, calling, result, assistant('That file is too long.')];
   assert.equal((await turn()).status, 200);
 });
 

@@ -3,9 +3,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { json, say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { answer, assistant, result, startClaude, use, user, type Json } from '../claude/setup.ts';
+import {
+  answer,
+  assistant,
+  result,
+  startClaude,
+  text,
+  use,
+  user,
+  type Json,
+} from '../claude/setup.ts';
 
-const { model, url, got, get } = await startClaude();
+const { model, url, got, get, create } = await startClaude();
 const PAGE = 'word '.repeat(500);
 const BUDGET = { 'fastpaca-budget': '3000' };
 const WAYS = [
@@ -62,10 +71,10 @@ for (const { base, sendsHistory } of WAYS) {
       history.push(output);
       return got()['input'] as Json[];
     };
-    const said = (text: string) => ({
+    const said = (words: string) => ({
       type: 'message',
       role: 'assistant',
-      content: [{ type: 'output_text', text }],
+      content: [{ type: 'output_text', text: words }],
     });
     await send({ role: 'user', content: `Deploy ${name}.` }, slow);
     for (let step = 0; step < 9; step++)
@@ -124,15 +133,31 @@ test('all messages after the last answer reach the model, whatever the budget', 
   }
 });
 
+test('earlier tasks leave if only that makes the newest step fit the model', async () => {
+  const messages = [
+    { role: 'user', content: `First ${'word '.repeat(70)}` },
+    { role: 'assistant', content: 'Yes?' },
+    { role: 'user', content: 'Read it.' },
+    assistant(use('big')),
+    user(result('big', 'word '.repeat(2400))),
+  ];
+  const charsMax = JSON.stringify(messages.slice(2)).length + 40;
+  const { faults } = await create('/v1/apps/tight', { messages }, () => [text('Done')], {
+    charsMax,
+  });
+  assert.ok(faults.length > 0);
+  assert.deepEqual(got()['messages'], messages.slice(2));
+});
+
 test('a call fails before the model is asked if its window lacks such a message', async () => {
   const messages = Array.from({ length: 600 }, (_, i) => ({ role: 'user', content: `<${i}>` }));
   const before = model.seen.length;
-  const { status, text } = await call(
+  const { status, text: error } = await call(
     `${url}/v1/contexts/too-many/chat/completions`,
     'POST',
     { model: 'gpt-4o', messages },
     { 'fastpaca-budget': '500' },
   );
   assert.deepEqual([status, model.seen.length], [400, before]);
-  assert.match(text, /Message \d+ of the request follows the last answer/);
+  assert.match(error, /Message \d+ of the request follows the last answer/);
 });
