@@ -71,15 +71,15 @@ test('a history without its reasoning is cut as the window is', async () => {
 });
 
 test('the rules before the first task stay, also under a later policy', async () => {
-  const input = [user('Rules'), user('Task')];
+  const input = [user('Rules'), user('Task one')];
   const budget = { 'fastpaca-budget': '1000' };
   await client('rules', { defaultHeaders: budget }).responses.create({ model: 'gpt-4o', input });
   for (const strategy of ['last_n', 'skip_parts', 'manual']) {
     const named = client('rules', { defaultHeaders: { ...budget, 'fastpaca-policy': strategy } });
     for (let i = 0; i < 4; i++)
-      await turn(`${strategy} ${i} ${'word '.repeat(400)}`, 'A', {}, named);
+      await turn(`Task ${strategy} ${i} ${'word '.repeat(400)}`, 'A', {}, named);
     assert.equal(textsOf(sent()['input'])[0], 'Rules');
-    assert.doesNotMatch(JSON.stringify(sent()['input']), new RegExp(`Task|${strategy} 0`));
+    assert.doesNotMatch(JSON.stringify(sent()['input']), new RegExp(`Task one|${strategy} 0`));
     const policy = { strategy, config: { pin_first_messages: true } };
     assert.partialDeepStrictEqual(await get('rules'), { policy });
   }
