@@ -22,9 +22,12 @@ const LIMITS = ['none', 'budget', 'budget', 'stated size', 'unstated size'] as c
 const MISHAPS = ['model fails', 'answer is lost', 'answer is discarded'] as const;
 const WORDS = 'the order was sent to a store near your old house last week'.split(' ');
 const CHARS_PER_TOKEN = 4;
-/** All that a cut must keep fits the smallest limit. */
+/** With so few, all that a cut must keep nearly always fits the smallest limit. */
 const SLOW_CALLS_MAX = 2;
 const TOOL_CHANGES_MAX = 4;
+
+/** The steps of open calls, which no cut may drop, exceed the model's size. */
+class Outgrown extends Error {}
 
 /** How often each event has happened. */
 export type Tally = Record<string, number>;
@@ -111,7 +114,12 @@ class Conversation {
   }
 
   async play(): Promise<void> {
-    while (this.#turns++ < this.#style.calls) await this.#turn();
+    try {
+      while (this.#turns++ < this.#style.calls) await this.#turn();
+    } catch (error) {
+      if (!(error instanceof Outgrown)) throw error;
+      this.#count('conversations whose open calls outgrew the model');
+    }
   }
 
   /** The model. */
@@ -265,7 +273,9 @@ class Conversation {
       body: JSON.stringify(request),
     });
     const isCut = response.headers.get('fastpaca-cut') === 'true';
-    return { status: response.status, text: await response.text(), isCut };
+    const text = await response.text();
+    if (this.#slowCalls.size > 0 && text.includes('prompt is too long')) throw new Outgrown();
+    return { status: response.status, text, isCut };
   }
 
   #judge(prompt: Piece[], expected: oracle.Expected, isCut: boolean): void {
