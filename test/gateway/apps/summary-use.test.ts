@@ -195,8 +195,8 @@ test("summaries wait while the window at a context's URL has no space for them",
     }
     return { isPaid: writer.seen.length > 0, isSent: model.seen.at(-1)?.text.includes(gist) };
   };
-  await askThrice(600);
-  assert.deepEqual(await askThrice(601), { isPaid: false, isSent: false });
+  await askThrice(1150);
+  assert.deepEqual(await askThrice(1151), { isPaid: false, isSent: false });
   const trace = await tracePhrase(createClient({ baseUrl: url }), { id, phrase: 'Step 1?' });
   assert.match(summaryOf(trace).join(' '), /no space/);
   assert.deepEqual(await askThrice(20), { isPaid: true, isSent: true });
