@@ -37,6 +37,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'conversations',
       'edits',
       'mistral',
+      'prompts',
       'providers',
       'tokens',
       'validators',

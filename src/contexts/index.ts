@@ -19,15 +19,14 @@ export type { ExplainedMessage, ExplainQuery, Explanation, LeftOut } from './win
 export { ANSWER_BYTES_MAX, isWholeWindow, projectView, summarySegment, wholeElement } from './window/fit-window.ts';
 export type { Projection, ProjectionElement, ProjectionQuery, Segment, WindowRead } from './window/fit-window.ts';
 export { needsTexts } from './window/cut-window.ts';
-export { withoutGuessedOutputs } from './window/guessed-outputs.ts';
 export { tokensOf } from './window/shrink-results.ts';
-export { loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
+export { AGENT_TASK_SHARE, loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
 export { aheadTokens, dueRange } from './window/when-to-summarise.ts';
 export { hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
 export type { Summarised } from './window/summary-ranges.ts';
 export { copyCommand } from './commands/fork-source.ts';
 export type { CopiedMessage, ForkQuery, ForkSource } from './commands/fork-source.ts';
-export { droppedUpTo, recallTurnOf } from './window/recall-turn.ts';
+export { droppedUpTo, newestMessages, recallTurnOf } from './window/recall-turn.ts';
 export type { RecallTurn } from './window/recall-turn.ts';
 export { WindowChanges } from './window/window-changes.ts';
 export type { Prompt } from './window/window-changes.ts';

@@ -3,6 +3,7 @@
  *
  * 1. Calls and reasoning belong to the assistant, results to their call, and all else to the role of its message.
  * 2. A result belongs to the step that the log paired it with (src/messages/call-pairs.ts). If the window lacks its call, it becomes text.
+ *    A later result of a background call (src/messages/must-keep.ts) keeps its place instead, in a turn of the user.
  * 3. Calls share a turn while none of them is answered: parallel calls, in one message or in several. Text that follows an
  *    answer in the same message begins a turn, as does an AI SDK `step-start`.
  * 4. A call that the provider runs itself keeps its result in the answer. If the conversation goes on without that result, it
@@ -12,14 +13,17 @@
  */
 import { isDirective } from '../messages/directives.ts';
 import { fitsWithoutId } from '../messages/call-pairs.ts';
+import { isAsyncCall, isContinuedResult, isRunningResult } from '../messages/must-keep.ts';
+import { NOTES } from '../messages/notes.ts';
 import { speakerNamed, type Speaker } from '../messages/roles.ts';
 import { NO_ID } from '../messages/tool-parts.ts';
 import { PartRole, RoleKind, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Content, LaterResult, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../messages/dialects.ts';
 import { ownPartsOf } from './formats/own-blocks.ts';
+import { isForOneTurn } from './formats/system-changes.ts';
 import { CallIds } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
@@ -30,9 +34,9 @@ import { RequestFiles, retype, type Slot } from './request-files.ts';
 import type { ShownElement } from './result-notes.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { joinPassages } from './spelling/passages.ts';
-import { innerMessage, partAt, roleOf, speakerOf } from './stored-parts.ts';
+import { innerMessage, metadataOf, partAt, rawPartsOf, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
-import { decisionOf, readCall, readOutput } from './tools.ts';
+import { decisionOf, readCall, readOutput, resultText } from './tools.ts';
 import { isHosted, NO_STEPS, sawUiSteps, uiSteps, withoutLostItems } from './ui-steps.ts';
 
 export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement & {
@@ -107,6 +111,8 @@ export class TurnBuilder {
   private readonly touched = new Set<Turn>();
   /** The current message has a part that is invalid in its place. */
   private isMended = false;
+  /** Turns of translated notes that leave with the user's next message, and the number of the answer after each. */
+  private readonly expiring = new Map<Turn, number>();
 
   constructor(format: ProviderFormat, dialect: Dialect) {
     this.format = format;
@@ -128,6 +134,7 @@ export class TurnBuilder {
     const infos = rowParts(row);
     const shown = kept === null ? null : new Set(kept);
     const speaker = speakerOf(row);
+    if (speaker === 'user' || speaker === 'tool') this.clearNotes();
     const stored = withoutLostItems(infos.flatMap((info, index) => (shown?.has(index) === false && speaker !== 'assistant' ? [] : [partAt(row, info, index, isLegacy)])), row);
     const parts = shown === null ? (this.format.itemsOf?.(stored, row) ?? stored) : stored;
     const hasSteps = parts[0]?.kind === 'step-start';
@@ -154,16 +161,37 @@ export class TurnBuilder {
     this.ownsLast = this.origins.beginMessage(seq, infos[0]) && this.ownsLast && speaker === 'assistant' && this.continuesAnswer(parts, isSameAppend);
     const isNewAnswer = speaker === 'assistant' && !this.ownsLast;
     if (isNewAnswer && this.serving.size > 0) this.abandonUnless(parts.filter(({ index }) => shown?.has(index) !== false));
-    for (const part of parts) {
+    const metadata = speaker === 'system' && !isLegacy && !message.isSpelt ? metadataOf(row) : null;
+    const change = metadata === null || this.dialect.hasTemplate === true ? null : (this.format.changeIn?.(parts, metadata) ?? null);
+    if (change !== null) this.begin({ role: 'system', texts: [], isDeveloper: false, isNote: true, change });
+    for (const part of change === null ? parts : []) {
       if (shown?.has(part.index) === false) this.skipPart(part);
       else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
+    if (metadata !== null && change === null && isForOneTurn(rawPartsOf(row), metadata)) this.expireTouched();
     if (this.dialect.keepsSpelling === true) this.addSource(message, element);
     if (hasSteps) this.isPlain = false;
     if (this.isPlain && seq > 0 && row.roleKind === RoleKind.user && !isSameAppend) this.markQuestion(seq);
     // Versions of earlier releases stay as they were shown. Their files leave with the next message.
     if (!isLegacy) this.fitFiles();
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
+  }
+
+  private expireTouched(): void {
+    this.isPlain = false;
+    for (const turn of this.touched) this.expiring.set(turn, this.answers + 1);
+  }
+
+  private clearNotes(): void {
+    for (const [note, turn] of this.expiring) {
+      // A note that no model has read yet is meant for this message.
+      if (turn > this.answers) continue;
+      this.expiring.delete(note);
+      const index = this.turns.lastIndexOf(note);
+      if (index === -1) this.isStale = true;
+      else this.turns.splice(index, 1);
+      this.thinking.outdate({ turn });
+    }
   }
 
   private markQuestion(seq: number): void {
@@ -388,9 +416,11 @@ export class TurnBuilder {
       this.isStale ||= this.firstUnsettled > 0;
       this.isMended = true;
       this.thinking.alter();
-      this.userTurn().content.push(textContent(`[tool result without its call] ${part.text}`));
+      this.userTurn().content.push(textContent(`${NOTES.orphan} ${part.text}`));
       return;
     }
+    const after = this.backgroundOf(call);
+    if (after !== null) return this.addLaterResult(call, part, after);
     this.isStale ||= call.turn.number < this.firstUnsettled;
     if (part.kind === 'text' && part.callId === NO_ID && message.speaker === 'tool') message.answered = call;
     call.results.push(part);
@@ -404,6 +434,27 @@ export class TurnBuilder {
     if (message.speaker === 'assistant' || call.results.length > 1) this.thinking.alter();
     this.thinking.outdate({ turn: call.turn.number + 1 });
     call.turn.state = 'closed';
+  }
+
+  /** Null if a result of this call belongs directly behind it. */
+  private backgroundOf({ results: [first], part, turn }: Call): LaterResult['after'] | null {
+    if (first !== undefined && isRunningResult(first.value)) return 'running';
+    if (first !== undefined && isContinuedResult((first.native ?? first).value)) return 'continued';
+    return isAsyncCall(part.value) && turn !== this.turns.at(-1) ? 'async' : null;
+  }
+
+  private addLaterResult(call: Call, result: StoredPart, after: LaterResult['after']): void {
+    this.isPlain = false;
+    this.isMended ||= call.id !== call.storedId;
+    // Results for the newest answer may still follow. One passage keeps them all in their order.
+    const at = this.turns.findLastIndex(({ role }) => role === 'assistant');
+    const answer = this.turns[at];
+    const awaits = (item: AssistantItem): boolean => isClientCall(item) && isOpen(item) && !isAsyncCall(item.part.value);
+    if (answer?.role === 'assistant' && answer.items.some(awaits)) for (const turn of this.turns.slice(at)) this.touched.add(turn);
+    const output = readOutput(result, this.format.ownBlocksOf?.(result));
+    const state = isRunningResult(result.value) ? ', still running' : output.form !== 'denied' && output.failed ? ', failed' : '';
+    const text = `${NOTES.later} ${call.name} (${call.id}${state}): ${resultText(output, () => false)}`;
+    this.userTurn().content.push({ ...textContent(text), later: { call: { ...call, results: [result], outputs: [output] }, after } });
   }
 
   private callOf({ links, place }: Message, { index, callId }: MessagePart): Answered<Call> | undefined {
@@ -487,7 +538,8 @@ export class TurnBuilder {
 
   private begin<T extends Turn>(turn: T): T {
     const last = this.turns.at(-1);
-    if (last?.role === 'assistant') last.next = turn.role;
+    // A message of the user comes before a change (formats/system-changes.ts).
+    if (last?.role === 'assistant') last.next = 'change' in turn ? 'user' : turn.role;
     if (turn.role !== 'system') this.opening.close();
     this.turns.push(turn);
     this.touched.add(turn);

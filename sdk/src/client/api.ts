@@ -193,6 +193,22 @@ export interface components {
             executed_tools?: unknown;
             /** With content: as in Chat Completions. */
             provider_specific_fields?: unknown;
+            /** As in a provider's message. Kept in metadata. */
+            type?: "message";
+            /** As in a provider's message. Kept in metadata. */
+            status?: string;
+            /** As in a provider's message. Kept in metadata. */
+            phase?: string;
+            /** As in a provider's message. Kept in metadata. */
+            agent?: Record<string, unknown>;
+            /** As in a provider's message. Kept in metadata. */
+            clear_at?: string;
+            /** As in a provider's message. Kept in metadata. */
+            output_config?: Record<string, unknown>;
+            /** As in a provider's message. Kept in metadata. */
+            providerOptions?: Record<string, unknown>;
+            /** As in a provider's message. Kept in metadata. */
+            summary?: boolean;
             metadata?: Record<string, unknown>;
             /** Replaces the estimate. */
             token_count?: number;
@@ -264,6 +280,8 @@ export interface components {
                 /** Why they did not. */
                 meaning_reason?: string;
             };
+            /** With cache=auto: present if a mark for Claude's prompt cache is likely to pay. */
+            cache_due?: boolean;
             /** With turns=true: seqs of the questions, which begin turns. */
             turns?: number[];
         } & Record<string, unknown>;
@@ -606,8 +624,8 @@ export interface components {
                 dialect?: "none" | "gemini" | "deepseek" | "kimi" | "gpt-oss" | "qwen" | "mistral" | "gemma" | "llama" | "open" | "strict";
                 /** With for=ai-sdk: steps of stored UI messages stay UI messages. */
                 ui_steps?: boolean;
-                /** With for: adds marks for the provider's prompt cache; absent: off. */
-                cache?: "5m" | "1h" | "off";
+                /** Marks for the provider's prompt cache. `5m` and `1h` need for. `off` means `none`. Absent: `auto` with for=anthropic, else `none`. */
+                cache?: "auto" | "5m" | "1h" | "none" | "off";
                 /** Replaces token_budget for this answer. */
                 budget_tokens?: number;
                 /** The whole stored window, regardless of the budget. */

@@ -97,6 +97,7 @@ export function restore(tx: Transaction, step: Step): Reply {
   const restoring = withRows(
     before?.restoring ?? { source, message: [], cut: [], cost: [] },
     step.rows,
+    format,
   );
   if (restoring === null || !knowsTables(format, step)) return refuse('invalid_command');
   tx.write(step.rows.map((row) => ({ ...row, context })));
@@ -157,13 +158,14 @@ function progress(status: 'copying' | 'purging' | 'restored'): Reply {
 /**
  * Validates a step's rows, and adds their keys to the received ranges. Null if a row is invalid.
  */
-function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
+function withRows(before: Restoring, rows: Step['rows'], format: number): Restoring | null {
   if (rows.length > RESTORE_ROWS_MAX) return null;
   const { message, cut, cost } = before;
   const next = { ...before, message: [...message], cut: [...cut], cost: [...cost] };
   for (const { table, key, value } of rows) {
     const rule = RESTORED_TABLES[table];
     if (rule?.keys !== typeof key || rule.decode?.(value) === null) return null;
+    if (table === 'cut' && !hasKnownRuns(decodeCut(value)?.before, format)) return null;
     if (typeof key !== 'number') continue;
     if (!Number.isSafeInteger(key + 1)) return null;
     if (table !== 'message' && table !== 'cut' && table !== 'cost') continue;
@@ -171,6 +173,12 @@ function withRows(before: Restoring, rows: Step['rows']): Restoring | null {
     if (next[table].length > BOUNDS_MAX) return null;
   }
   return next;
+}
+
+/** Older replicas cannot decode a run with `allTools`, and refuse the step. */
+function hasKnownRuns(window: ContextHeader['window'] | undefined, format: number): boolean {
+  const hasNewRun = window?.stripped.some(({ allTools }) => allTools !== undefined) === true;
+  return !hasNewRun || hasRule(format, 'skipAllTools');
 }
 
 interface Received {
@@ -227,20 +235,27 @@ function isKnownIn(format: number, { ownership, setBy }: ContextConfig): boolean
   return hasRule(format, predatesRooms(ownership) ? 'ownership' : 'roomOwners');
 }
 
-function validHeader(header: ContextHeader, format: number): boolean {
-  // Older replicas cannot decode a header with these fields and refuse the step, so newer replicas
-  // must refuse it too.
+/**
+ * Older replicas cannot decode a header with newer fields and refuse the step, so newer replicas
+ * must refuse it too.
+ */
+function hasKnownFields(header: ContextHeader, format: number): boolean {
   if (
     (header.hasOwnId ?? header.copiedSeq ?? header.warmedAt ?? header.tasksSince) !== undefined &&
     !hasRule(format, 'restoredBranches')
   )
     return false;
-  if (header.lost !== undefined) return false;
+  if (!hasKnownRuns(header.window, format)) return false;
   if (
     (header.salvagedVersion ?? header.changeIndex ?? header.taskOrderSince) !== undefined &&
     !hasRule(format, 'restoredTaskOrder')
   )
     return false;
+  return header.keptSince === undefined || hasRule(format, 'keptByCuts');
+}
+
+function validHeader(header: ContextHeader, format: number): boolean {
+  if (!hasKnownFields(header, format) || header.lost !== undefined) return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
   if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)
     return false;

@@ -61,9 +61,13 @@ export interface Recipe {
   readonly count: number;
   /**
    * The window that the prompt was built from. Absent if the model got the whole request. A null
-   * `budget` means the context's own budget.
+   * `budget` means the context's own budget. With `autoCache`, the gateway has added a breakpoint.
    */
-  readonly window?: { readonly version: number; readonly budget: number | null };
+  readonly window?: {
+    readonly version: number;
+    readonly budget: number | null;
+    readonly autoCache?: true;
+  };
   /** Present if the model got the request's own messages, cut down to match the window. */
   readonly cut?: CutRules;
   readonly freshCount?: number | undefined;
@@ -92,8 +96,6 @@ export interface Receipt {
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   readonly isCut?: true | undefined;
-  /** The cut may have dropped an agent's task; the program was warned (prompts/lost-task.ts). */
-  readonly mayLackTask?: true | undefined;
   /** Checksums of the messages that the model got. Present only with `differs`. */
   readonly held?: SentChecksums | undefined;
   /**
@@ -156,7 +158,6 @@ export type PromptFacts = Pick<
   Receipt,
   | 'differs'
   | 'isCut'
-  | 'mayLackTask'
   | 'held'
   | 'tooLongAt'
   | 'tooLongFor'

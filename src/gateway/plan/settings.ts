@@ -43,8 +43,6 @@ export interface CallSettings {
   readonly model: string;
   /** The token budget of this call's window. */
   readonly budget: number;
-  /** True if somebody has set a budget, even if the model's size makes `budget` smaller. */
-  readonly isBudgetSet: boolean;
   /** True if the policy does not alter messages: it skips, masks and shortens no parts. */
   readonly isTransparent: boolean;
 }
@@ -70,7 +68,6 @@ export async function settingsFor(
   const planned = {
     model: settings.model ?? info?.model ?? '',
     budget,
-    isBudgetSet: given.setter === 'caller' || given.setter === 'app',
     isTransparent: isTransparent(settings.policy ?? info?.settings.policy),
   };
   // A budget that the entry drops falls back on the fit, also at a write outside the gateway.

@@ -3,7 +3,7 @@ import { EXPOSURES } from '../../config/exposure.ts';
 import { CONTENT_MEMBERS } from '../../messages/native-parts.ts';
 import { TOOL_MEMBERS } from '../../messages/native-parts.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../messages/message-limits.ts';
-import { CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY, SET_BY } from '../../ingest/index.ts';
+import { type API_FIELDS, CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY, SET_BY } from '../../ingest/index.ts';
 import { closed } from '../../base/validation.ts';
 import type { Consistency, Freshness } from '../../queries/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
@@ -133,6 +133,7 @@ const CHAT_TYPES = {
   ...Object.fromEntries(['name', 'refusal', 'reasoning', 'reasoning_content'].map((name) => [name, textOrNull])),
   ...Object.fromEntries(['images', 'reasoning_details', 'thinking_blocks'].map((name) => [name, listOrNull])),
 };
+const API_TYPES: Record<(typeof API_FIELDS)[number], object> = { type: { type: 'string', enum: ['message'] }, status: text, phase: text, agent: anyObject, clear_at: text, output_config: anyObject, providerOptions: anyObject, summary: flag };
 /** A message has parts or is one of Chat Completions, where the assistant and tool results need no content. */
 const PARTS_OR_CONTENT = {
   if: { required: ['parts'] },
@@ -142,6 +143,7 @@ const PARTS_OR_CONTENT = {
     anyOf: [
       withField('content', { type: ['string', 'array'], items: part }),
       withField('tool_call_id', text),
+      withField('output_config', { minProperties: 1 }),
       { properties: { role: { enum: ['assistant'] }, content: { type: 'null' } }, ...hasAny(['content', ...CHAT_MESSAGE_FIELDS]) },
     ],
   },
@@ -169,6 +171,7 @@ const windowRest = {
   prefix_hash: { ...text, description: 'SHA-256 of everything before the newest message. Without `for`, that includes metadata.' },
   stable_since_version: count,
 } as const;
+const cacheDue = { ...flag, description: "With cache=auto: present if a mark for Claude's prompt cache is likely to pay." } as const;
 const dialect = { ...text, description: 'The dialect that was applied; absent: none.' } as const;
 const sum = closed({ messages: count, tokens: count });
 const SHRUNK_BY = ['mask', 'max_result_tokens', 'budget'] as const;
@@ -290,6 +293,7 @@ export const COMPONENTS: readonly Component[] = [
         parts: { type: 'array', maxItems: PARTS_MAX, items: part },
         content: { type: ['string', 'array', 'null'], items: {}, description: 'Instead of parts: a string, which becomes one text part, or a list of parts. Only the assistant and tool results may have none.' },
         ...Object.fromEntries(CHAT_MESSAGE_FIELDS.map((name) => [name, { description: 'With content: as in Chat Completions.' }])),
+        ...Object.fromEntries(Object.entries(API_TYPES).map(([name, schema]) => [name, { ...schema, description: "As in a provider's message. Kept in metadata." }])),
         metadata: anyObject,
         token_count: { ...count, maximum: TOKEN_COUNT_MAX, description: 'Replaces the estimate.' },
         id: { type: 'string', maxLength: ID_BYTES_MAX, description: "The client's own id. It names at most one current message of a context. An empty one counts as none." },
@@ -328,22 +332,22 @@ export const COMPONENTS: readonly Component[] = [
     additionalProperties: true,
     examples: [EXAMPLE_STORED],
   },
-  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { recalled, turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
+  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { recalled, cache_due: cacheDue, turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
   {
     $id: 'ProviderWindow',
-    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, recalled, dialect, ui_steps: { type: 'boolean', description: 'Present if ui_steps was applied.' }, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
+    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, recalled, dialect, ui_steps: { type: 'boolean', description: 'Present if ui_steps was applied.' }, cache_due: cacheDue, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=…: as Window, with messages in the provider's request shape.",
   },
   {
     $id: 'ResponsesWindow',
-    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, recalled, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
+    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, recalled, dialect, cache_due: cacheDue, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=openai-responses: as Window, with items of OpenAI's Responses API.",
   },
   {
     $id: 'GeminiWindow',
-    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, recalled, dialect, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
+    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, recalled, dialect, cache_due: cacheDue, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=gemini: as Window, with Gemini's contents.",
   },

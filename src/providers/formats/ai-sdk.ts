@@ -4,12 +4,16 @@ import { OPENING, mediaNote } from '../conversation.ts';
 import type { AssistantItem, AssistantTurn, Call, Content, Decision, MediaContent, Output, ProviderFormat, ReasoningContent, Sent, Turn } from '../conversation.ts';
 import { ANTHROPIC_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { objectOf, quote, stringOf, withMembers } from '../json.ts';
+import { asObject, objectOf, quote, stringOf, withMembers } from '../json.ts';
 import type { StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 import { outcomeOf } from '../tools.ts';
 import { uiMessages } from '../ui-steps.ts';
 import { hasNewType, newBlocksIn } from './own-blocks.ts';
+import { fieldsIn, textsOfPart } from './system-changes.ts';
+
+/** Options that belong to one request. */
+const CACHE_MARKS: ReadonlySet<string> = new Set(['cacheControl', 'cache_control', 'cachePoint', 'promptCacheBreakpoint']);
 
 /** The system prompt goes to `system`. */
 export const aiSdk: ProviderFormat = {
@@ -18,7 +22,8 @@ export const aiSdk: ProviderFormat = {
     const system = turns.flatMap((turn) => (turn.role === 'system' ? turn.texts : []));
     const messages = turns.flatMap((turn) => messagesOf(turn, sent));
     // Some of the providers behind the SDK want the user first.
-    if (messages[0] !== undefined && sent.set('message') && messages[0].startsWith('{"role":"assistant"')) messages.unshift(`{"role":"user","content":${quote(OPENING)}}`);
+    const first = messages.findIndex((message) => !message.startsWith('{"role":"system"'));
+    if (first !== -1 && sent.set('message') && messages[first]?.startsWith('{"role":"assistant"')) messages.splice(first, 0, `{"role":"user","content":${quote(OPENING)}}`);
     return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
   },
   systemSeparator: '\\n\\n',
@@ -35,6 +40,13 @@ export const aiSdk: ProviderFormat = {
   acceptsPlain: () => true,
   thinkingLayout: 'parts',
   isVerbatim: (part) => (part.kind === 'custom' && isOpaque(part)) || (part.kind === 'reasoning-file' && dataOf(part) !== '' && stringOf(part.value, 'mediaType') !== ''),
+  changeIn: (parts, metadata) => {
+    const { providerOptions } = fieldsIn('ai-sdk', metadata);
+    const names = Object.values(asObject(providerOptions)).flatMap((ofProvider) => Object.keys(asObject(ofProvider)));
+    if (names.every((name) => CACHE_MARKS.has(name))) return null;
+    const content = parts.flatMap(textsOfPart).join('\n\n');
+    return { json: JSON.stringify({ role: 'system', content, providerOptions }), isEmpty: content === '' && !names.includes('toolChanges') };
+  },
   ownBlocksOf: ({ kind, value }) => {
     const output = kind === 'tool-result' || value['isModelOutput'] === true ? objectOf(value, 'output') : null;
     return output?.['type'] === 'content' ? newBlocksIn(output['value'], (block) => block['type'] === 'custom' || hasNewType(block)) : [];
@@ -46,12 +58,22 @@ export const aiSdk: ProviderFormat = {
 function messagesOf(turn: Turn, sent: Sent): string[] {
   switch (turn.role) {
     case 'system':
-      return [];
+      return turn.change === undefined ? [] : [turn.change.json];
     case 'user':
-      return [`{"role":"user","content":${oneOrMany(turn.content, turn.content.map(userPart))}}`];
+      return userMessages(turn.content);
     case 'assistant':
       return uiMessages(turn, aiSdk, resultOutput) ?? assistantMessages(turn, sent);
   }
+}
+
+/** A later result is a tool's message if the SDK has marked its call as running, which it does only for Claude. */
+function userMessages(content: readonly Content[]): string[] {
+  const callOf = (item: Content): Call | undefined => (item.type === 'text' && item.later?.after === 'running' && item.later.call.results[0]?.kind === 'tool-result' ? item.later.call : undefined);
+  const results = content.flatMap((item) => callOf(item) ?? []).map((call) => `{"type":"tool-result","toolCallId":"${call.id}","toolName":${quote(call.name)},"output":${resultOutput(call)}${resultOptions(call)}}`);
+  const rest = content.filter((item) => callOf(item) === undefined);
+  const user = `{"role":"user","content":${oneOrMany(rest, rest.map(userPart))}}`;
+  if (results.length === 0) return [user];
+  return [`{"role":"tool","content":[${results.join(',')}]}`, ...(rest.length === 0 ? [] : [user])];
 }
 
 function assistantMessages(turn: AssistantTurn, sent: Sent): string[] {

@@ -6,6 +6,8 @@ import type { ModelMessage, PrepareStepFunction, ToolSet, UIMessageChunk } from 
 import type { Context } from '../../client/context.ts';
 import type { ProviderWindow } from '../../client/types.ts';
 import { sortedJson } from '../history.ts';
+import { watchCache } from './auto-cache.ts';
+import { withBackgroundResults } from './background-results.ts';
 import type { Writer } from './drafts.ts';
 import type { WindowName } from './messages.ts';
 import { saveAnswer, type Placement, type SaveOptions } from './save-answer.ts';
@@ -61,7 +63,8 @@ export function watchLoop({ chat, writer, placement, window, chunks, options, re
     // The answer outlives a store that is away.
     const next = await checkpoint().catch((error) => report(error).then(() => null));
     if (next === null) return {};
-    const { messages, instructions } = await promptOf(chat, next, options);
+    const { messages: stored, instructions } = await promptOf(chat, next, options);
+    const messages = withBackgroundResults(stored, step.responseMessages);
     // Instructions that the application's prepareStep has set stay as long as they can.
     const isSame = JSON.stringify(next.system) === JSON.stringify(window.system);
     // So do its messages.
@@ -78,13 +81,16 @@ export function watchLoop({ chat, writer, placement, window, chunks, options, re
     };
   }
 
-  const prepareStep: Prepare = async (step) => {
+  const cache = watchCache(window, options);
+  const prepareStep: Prepare = async (begun) => {
+    const step = { ...begun, messages: cache.unmarked(begun.messages) };
     const fitted = await refit(step);
     const given = await options.prepareStep?.({ ...step, ...fitted });
     const instructions = given?.instructions ?? given?.system ?? fitted.instructions;
     hasOwnMessages ||= given?.messages !== undefined;
     const messages = given?.messages ?? fitted.messages;
-    return { ...given, ...(messages && { messages }), ...(instructions && { instructions }) };
+    const prepared = { ...given, ...(instructions && { instructions }) };
+    return { ...prepared, messages: cache.marked(messages ?? step.messages, step, prepared) };
   };
   return { prepareStep, save, onChunk: () => wake() };
 }

@@ -1,0 +1,83 @@
+/**
+ * Guesses which of the user's messages are really outputs of an agent's tools. All others may be
+ * tasks. The guess only decides which messages a cut keeps longest (must-keep.ts).
+ *
+ *   named        "Observation: …", "Result of step 3: …", of any length
+ *   labelled     all that begin with the word of most long messages. A long one without it may
+ *                be a task
+ *   unlabelled   no such word, and most messages are long
+ *   files        an agent with tool calls gets its outputs as results, except for screenshots
+ *
+ * A message that begins like the first task is another one of its kind, and no output. So is one
+ * that repeats its heading: smolagents joins "New task:" to the last output of the task before.
+ * Apply reads these rules, so a change of them needs a new command format.
+ */
+import { asObject } from '../base/json.ts';
+
+const SHORT_TOKENS = 100;
+const NAMED =
+  /^\W{0,2}(?:observation|output|result|error|std(?:out|err)|exit code|traceback|returncode|tool[ _](?:response|result|output))\b[^\n]{0,30}?[:>\]]/i;
+const NAMED_LABEL = 'an output';
+/** Three characters, and the rest of their word. */
+const LABEL = /^.{0,2}(?:\p{L}+|.)/su;
+/** A line that announces a task, as in the first task. */
+const HEADING = /^[^\n:]{1,40}:(?=\n)/;
+/** That of smolagents, for a window that no longer has the first task. */
+const USUAL_HEADING = 'New task:';
+/** The characters of a text that its label is taken from. */
+const OPENING_CHARS = 64;
+
+export interface Asked {
+  readonly tokens: number;
+  /** The message has tool results as well as the user's text. */
+  readonly isRemark: boolean;
+  /** Its texts; undefined if it has only files. */
+  readonly text: string | undefined;
+}
+
+interface Conversation {
+  /** The first task. Undefined if a cut has dropped it. */
+  readonly first: Asked | undefined;
+  readonly hasTools: boolean;
+}
+
+/** The texts of a message's parts as one; undefined if it has none. */
+export function joinedText(parts: readonly unknown[]): string | undefined {
+  const texts = parts.map((part) => asObject(part)['text']);
+  const joined = texts.filter((text) => typeof text === 'string').join('\n');
+  return joined.trim() || undefined;
+}
+
+/** `later`: the user's messages after the first answer. */
+export function guessOutputs<T extends Asked>(
+  later: readonly T[],
+  { first, hasTools }: Conversation,
+): ReadonlySet<T> {
+  const taskLabel = first?.text === undefined ? undefined : labelOf(first.text);
+  const files = later.filter(({ text, isRemark }) => text === undefined && !isRemark);
+  if (hasTools) return new Set(files);
+  const texts = later.flatMap((message) =>
+    message.text === undefined ? [] : { message, label: labelOf(message.text) },
+  );
+  const heading = HEADING.exec(first?.text ?? '')?.[0] ?? USUAL_HEADING;
+  const hasHeading = ({ text }: Asked) => text?.includes(`\n${heading}\n`);
+  const others = texts.filter(({ message, label }) => label !== taskLabel && !hasHeading(message));
+  const long = others.filter(
+    ({ message, label }) => label === NAMED_LABEL || message.tokens > SHORT_TOKENS,
+  );
+  const [prevailing] =
+    [...Map.groupBy(long, ({ label }) => label)].find(
+      ([, alike]) => alike.length > 1 && 2 * alike.length > long.length,
+    ) ?? [];
+  // Short messages before the oldest long one do not count: in a window they outlast the outputs.
+  const since = later.length - later.findIndex((message) => message === long[0]?.message);
+  const unlabelled = prevailing === undefined && 2 * long.length > since ? long : [];
+  const labelled = others.filter(({ label }) => label === NAMED_LABEL || label === prevailing);
+  return new Set([...files, ...[...labelled, ...unlabelled].map(({ message }) => message)]);
+}
+
+/** Numbers are normalised, so that "1. …" and "2. …" have the same label. */
+function labelOf(whole: string): string {
+  const text = whole.slice(0, OPENING_CHARS);
+  return NAMED.test(text) ? NAMED_LABEL : (LABEL.exec(text.replaceAll(/\d+/g, '0'))?.[0] ?? '');
+}
