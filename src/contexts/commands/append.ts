@@ -172,6 +172,7 @@ export function edit(tx: Transaction, command: EditStep): Reply {
   if (message !== null && versionWith(target, seq, message) > 0) return reply();
   const erases = command.erase && message === null;
   if (erases && !canErase(target)) return refuse('erasures_pending');
+  if (message !== null) tx.setHeader(withKeptSince(header, [message], tx.format));
   const change = (): Changed => (message === null ? removeMessage(tx, seq) : replaceMessage(tx, seq, message));
   // Erased content must not be restored first.
   const changed = erases ? tx.ignoringMisses(change) : change();
@@ -181,7 +182,7 @@ export function edit(tx: Transaction, command: EditStep): Reply {
   if (changed === null && !(erases && new Removals(rows, context).versionOf(seq) > 0)) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   if (erases) eraseMessage(tx, seq);
   if (changed === 'content' && !(command.isFollowed === true && tx.has('oneCutPerCommand'))) {
-    const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header, written: message === null ? [] : [message] });
+    const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header });
     return cut.ok ? reply() : cut;
   }
   // A cut may be due, for example after new settings. It waits for the next message.
@@ -216,16 +217,14 @@ export function patchMessage(tx: Transaction, command: CommandOf<'patch_message'
 interface Added {
   /** The header before the command, or after it has changed only metadata. */
   readonly before: ContextHeader;
-  /** The new content of an edit. */
-  readonly written?: readonly NewMessage[];
   /** All messages of the answer; `placed` is empty unless some were there before. */
   readonly answered?: { readonly messages: readonly NewMessage[]; readonly firstVersion: number; readonly placed: readonly Placed[] };
 }
 
-function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered, written }: Added): Reply {
+function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered }: Added): Reply {
   const target = tx.target();
   const { rows, context, config, stampMs } = target;
-  const header = withKeptSince(target.header, written ?? answered?.messages ?? messages, target.format);
+  const header = withKeptSince(target.header, answered?.messages ?? messages, target.format);
   const writes: Write[] = [];
   const growth = new WindowGrowth(header);
   const calls = new CallTracker(rows, target, header.removedCount > 0 ? new Removals(rows, context) : null);

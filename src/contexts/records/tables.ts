@@ -109,7 +109,7 @@ export interface Rows {
   header(context: string): ContextHeader | undefined;
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined;
   /** Cached heads of the context's messages, for a cut of its window. */
-  heads?(context: string): MessageHeads | undefined;
+  heads?(context: string): MessageHeads;
   /** A row of the table `removal`, decoded once for all steps of a command. */
   removalBlock?(context: string, block: number): readonly Removed[] | null;
   /** Cached index of the client's message ids. */
