@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { BODY_AT, PACKED_COMMAND, decodeCommand, encodeCommand, formatOf, typeCodeOf, type Command, type NewMessage, type Origin } from '../contexts/index.ts';
+import { BODY_AT, PACKED_COMMAND, decodeCommand, encodeCommand, formatOf, typeCodeOf, type Command, type NewMessage, type Origin, type Put } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../messages/message-limits.ts';
@@ -54,6 +54,8 @@ export interface CommandRequest {
   readonly rights?: readonly Right[];
   /** Appends only: completes `create`. */
   readonly appDefaults?: AppDefaults | undefined;
+  /** See the command. */
+  readonly renewal?: Put | undefined;
   /** Edits only: the message to replace. */
   readonly message?: MessageName;
   /** Rewinds only: erase what is taken back. */
@@ -256,6 +258,7 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
   const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, rights = RIGHTS, origin } = request;
   const attachments = [...files];
   const from = origin && { origin };
+  const renewal = request.renewal && { renewal: request.renewal };
   const complete = (drafts: readonly MessageDraft[]): NewMessage[] =>
     counted(drafts).map((message, i) => {
       const author = origin && (origin.person || drafts[i]?.author);
@@ -271,7 +274,7 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
   if (kind === 'edit') {
     const { message, ifVersion } = parseEdit(body, limits);
     const [edited = null] = complete([message]);
-    const command: Command = { type: 'edit', context, ...from, seq: name.seq, idText: idTextOf(name), message: edited, ifVersion, model, erase: false };
+    const command: Command = { type: 'edit', context, ...from, seq: name.seq, idText: idTextOf(name), message: edited, ifVersion, model, erase: false, ...renewal };
     return { command, roles: [roleOf(message)], many: false, attachments };
   }
   if (kind === 'append' || kind === 'rewind') {
@@ -283,7 +286,7 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: digestOf(digested) };
     const retry = request.firstSentAt !== undefined && { firstSentAt: request.firstSentAt };
-    const append = { messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...retry, ...(imported === undefined ? {} : { imported }) };
+    const append = { messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...retry, ...renewal, ...(imported === undefined ? {} : { imported }) };
     const command: Command = draft === undefined ? { type: 'append', context, ...from, ...append } : { type: 'draft_finish', context, ...from, draft, append };
     return { command, roles: messages.map(roleOf), many, window, attachments };
   }

@@ -33,7 +33,7 @@ export class Following {
   /** The entries with which settings were found current, so that appends parse no metadata. */
   readonly #checked = new WeakMap<ContextConfig, AppDefaults>();
 
-  /** The settings that a write of messages must store first. Empty if there are none. */
+  /** The settings that a write of messages must carry. Empty if there are none. */
   static changeOf(current: ContextConfig, all: AppDefaults | undefined): Partial<ContextConfig> {
     const change = settingsToStore(current, withAppDefaults({}, current, all, 'messages'));
     return change.setBy === undefined ? {} : change;

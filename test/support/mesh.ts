@@ -19,6 +19,7 @@ import { foundingConf, foundingTopology, placedOn, type Topology } from '../../s
 import { encodeDocument } from '../../src/transport/documents.ts';
 import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import { groupOf } from '../../src/base/context-id.ts';
+import type { Apps } from '../../src/config/apps.ts';
 import type { ContextEvent } from '../../src/contexts/index.ts';
 import { Ingest } from '../../src/ingest/ingest.ts';
 import { LongReads } from '../../src/reads/long-reads.ts';
@@ -115,6 +116,7 @@ export interface MeshOptions {
   readonly groups: readonly GroupId[];
   readonly timeoutMs?: number;
   readonly archive?: ArchiveReads;
+  readonly apps?: Pick<Apps, 'defaults' | 'of'>;
   /** Milliseconds since the epoch. */
   readonly now?: () => number;
 }
@@ -211,6 +213,7 @@ export class MeshNode {
       metrics: createMetrics(),
       commandFormat: () => mesh.topology.formats.command,
       timeoutMs,
+      ...(mesh.options.apps && { apps: mesh.options.apps }),
       drafts: { bytesMax: 65_536, openMax: 16 },
       appliedIndex: (group) => this.host.status(group)?.applied ?? 0,
     });

@@ -40,7 +40,7 @@ import { RowSource } from '../window/window-items.ts';
 import { extendsSystemPrompt } from '../window/what-is-the-system-prompt.ts';
 import { inWindow, logRanges, sameWindow } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
-import { create } from './put.ts';
+import { create, renewSettings } from './put.ts';
 import type { Transaction } from './transaction.ts';
 
 const KEY_UNITS_MAX = 256;
@@ -70,6 +70,7 @@ export function append(tx: Transaction, command: CommandOf<'append'>): Reply {
   const isKeyValid = idempotency === null || (idempotency.key.length <= KEY_UNITS_MAX && idempotency.digest.length <= DIGEST_BYTES_MAX);
   if (!isKeyValid || !validMessages(command.messages, rewindTo === -1 ? 1 : 0) || (command.erase && rewindTo === -1)) return refuse('invalid_command');
   if (command.erase && !canErase(target)) return refuse('erasures_pending');
+  if (command.renewal !== undefined) return append(tx, renewSettings(tx, command));
   const reply = rewindTo === -1 && areNew(target, command.messages) ? addMessages(tx, command, { before: header }) : changeAndAdd(tx, command);
   if (reply.ok && command.imported !== undefined) markImported(tx, target, command.imported);
   return reply;
@@ -169,6 +170,7 @@ export function edit(tx: Transaction, command: EditStep): Reply {
   if (other !== 0 && other !== seq) return { ok: false, code: 'message_exists', seq: other, id: textOf(message?.idText ?? idText) };
   const reply = (): Reply => ({ ok: true, type: 'edit', seq, version: tx.target().header.version, tokens: message?.tokens ?? 0 });
   if (message !== null && versionWith(target, seq, message) > 0) return reply();
+  if (command.renewal !== undefined) return edit(tx, renewSettings(tx, command));
   const erases = command.erase && message === null;
   if (erases && !canErase(target)) return refuse('erasures_pending');
   const change = (): Changed => (message === null ? removeMessage(tx, seq) : replaceMessage(tx, seq, message));

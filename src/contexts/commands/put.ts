@@ -1,7 +1,7 @@
 /** `put`: creates a context or changes its settings. The window is not touched: the next append applies them. */
 import { needsCompaction } from '../records/budget.ts';
 import { equalBytes } from '../../base/codec.ts';
-import type { CommandOf } from '../records/commands.ts';
+import type { CommandOf, Put } from '../records/commands.ts';
 import { DEFAULT_CONFIG } from '../records/default-settings.ts';
 import { encodeConfig, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
 import { CALL_FORMAT, hasRule } from '../records/format-rules.ts';
@@ -20,6 +20,15 @@ export function put(tx: Transaction, command: CommandOf<'put'>): Reply {
   if (tx.header !== undefined) return changeSettings(tx, command);
   if (mustExist) return refuse('context_not_found');
   return ifConfigRevision > 0 ? { ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 } : create(tx, settings);
+}
+
+/**
+ * Stores the settings that a write of messages carries, as a step of that write, so that its refusal takes them back.
+ * Returns the write without them. If the settings have changed since they were read, it goes on with those.
+ */
+export function renewSettings<C extends { readonly renewal?: Put }>(tx: Transaction, { renewal, ...write }: C): Omit<C, 'renewal'> {
+  if (renewal !== undefined && tx.step({ type: 'put', context: tx.context, ...renewal }).ok) tx.requireMerge();
+  return write;
 }
 
 export function create(tx: Transaction, settings: CommandOf<'put'>['settings']): Reply {

@@ -71,6 +71,16 @@ export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 /** `digest`: 16 bytes over the request body. */
 const IDEMPOTENCY = record({ key: STRING, digest: BYTES });
 
+const PUT = record({
+  /** Present fields replace, absent ones stay (or get their default on creation). */
+  settings: SETTINGS,
+  /** Compare-and-set on config_revision; -1: unconditional. */
+  ifConfigRevision: UINT_OR_NONE,
+  /** Fail with context_not_found instead of creating. */
+  mustExist: BOOL,
+});
+export interface Put extends ValueOf<typeof PUT> {}
+
 const BASE_APPEND = record({
   messages: NEW_MESSAGES,
   /** -1: unconditional. From format 5, 0 without `mustExist` only creates. */
@@ -94,17 +104,9 @@ export interface OriginalTimes extends ValueOf<typeof ORIGINAL_TIMES> {}
 /**
  * `imported`: the messages were not written from windows of this store. Needs FLOOR_FORMAT.
  * `firstSentAt`: time of the client's first attempt, which may have been applied. Needs CALL_FORMAT.
+ * `renewal`: settings that are stored together with the messages (commands/put.ts). Needs CHOICE_FORMAT.
  */
-const APPEND = withOptional(withOptional(BASE_APPEND, 'imported', ORIGINAL_TIMES), 'firstSentAt', UINT, 1);
-
-const PUT = record({
-  /** Present fields replace, absent ones stay (or get their default on creation). */
-  settings: SETTINGS,
-  /** Compare-and-set on config_revision; -1: unconditional. */
-  ifConfigRevision: UINT_OR_NONE,
-  /** Fail with context_not_found instead of creating. */
-  mustExist: BOOL,
-});
+const APPEND = withOptional(withOptional(withOptional(BASE_APPEND, 'imported', ORIGINAL_TIMES), 'firstSentAt', UINT, 1), 'renewal', PUT, 2);
 
 const EDIT = record({
   /** 0: the message with the id of `idText`. */
@@ -185,7 +187,7 @@ const COMMANDS = {
   /** Purges the context if its ttl has passed since its last write. */
   expire: record({}),
   /** Replaces or removes one current message. */
-  edit: EDIT,
+  edit: withOptional(EDIT, 'renewal', PUT),
   /** Erases all messages; the context goes on with its settings. `ifVersion` needs POSITION_FORMAT. */
   clear: withOptional(record({}), 'ifVersion', UINT),
   /** Replaces or deletes rows of erased messages that the proposer has found; at most PURGE_STEP_ROWS_MAX. */
