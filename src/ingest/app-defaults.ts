@@ -90,6 +90,10 @@ export function withAppDefaults(
   return withEntry(withChange(change, budgetChange(change, current, use)), current, use);
 }
 
+export function withoutBudgets(all: AppDefaults): AppDefaults {
+  return new Map([...all].map(([name, entry]) => [name, { ...entry, tokenBudget: undefined }]));
+}
+
 function appAfter({ metadataText }: PutSettings, current: ContextConfig | null): string {
   const named = metadataText && labelledFields({ metadataText }).get(APP_FIELD);
   return named || labelledFields(current).get(APP_FIELD) || (current?.app?.name ?? EVERY_APP);

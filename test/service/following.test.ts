@@ -1,12 +1,13 @@
 /** How writes bring a context's settings up to its application's entry. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { after, test, type TestContext } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { defaultsIn, parseApps } from '../../src/config/apps-file.ts';
-import { settersOf } from '../../src/contexts/index.ts';
+import { settersOf, TURN_FORMAT } from '../../src/contexts/index.ts';
+import { settingsOf } from '../../src/ingest/index.ts';
 import { Mesh } from '../support/mesh.ts';
 
-const IDS = ['c', 'replaced', 'rewound', 'finished', 'cut'];
+const IDS = ['c', 'replaced', 'rewound', 'finished', 'cut', 'old', 'fork', 'new'];
 const apps = { defaults: defaultsIn(parseApps({}, assert.fail)), of: () => Object() };
 const mesh = await Mesh.start(1, { groups: [...new Set(IDS.map(groupOf))], apps });
 after(() => mesh.close());
@@ -70,4 +71,26 @@ test('an append is cut to the budget that it stores', async () => {
   setBudget(100);
   await store.append('cut', json({ message }), null);
   assert.ok(headerOf('cut').window.tokens <= 100);
+});
+
+/** Until the test ends. */
+function useFormerFormat(cluster: Mesh, t: TestContext): void {
+  const { topology } = cluster;
+  cluster.topology = { ...topology, formats: { ...topology.formats, command: TURN_FORMAT } };
+  t.after(() => (cluster.topology = topology));
+}
+
+test("while no setters are stored, an existing context does not take the entry's budget", async (t) => {
+  useFormerFormat(mesh, t);
+  setBudget(null);
+  await store.append('old', json({ create: {}, message }), null);
+  setBudget(500);
+  await store.put('old', settingsOf({ metadata: { title: 'A' } }));
+  await store.patchMetadata('old', { title: 'B' });
+  await store.fork('old', { id: 'fork', atSeq: null, metadata: null });
+  await store.put('new', {});
+  assert.deepEqual(
+    ['old', 'fork', 'new'].map((id) => configOf(id).tokenBudget),
+    [8000, 8000, 500],
+  );
 });

@@ -145,6 +145,8 @@ function givenBudgetOf(call: ModelCall, info: ContextInfo | null, sources: Sourc
   if (kept.setter === 'caller' || use === undefined) return kept;
   const tokens = use.entry.tokenBudget;
   if (tokens === undefined) return kept.setter === 'app' ? MODEL_BUDGET : kept;
+  // Stored without its setter, the entry's budget would read as a caller's choice.
+  if (info !== null && call.storesSetters !== true) return kept;
   return use.isCovered && call.cuts !== 'never' ? { tokens, setter: 'app' } : kept;
 }
 

@@ -1,6 +1,7 @@
 /** The settings that a call gives its context, without a server. The model leaves 4999 tokens for a window. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { parseApps } from '../../../src/config/apps-file.ts';
 import { DEFAULT_CONFIG, NO_BUDGET } from '../../../src/contexts/index.ts';
 import * as ingest from '../../../src/ingest/index.ts';
 import type { ModelCall } from '../../../src/gateway/call.ts';
@@ -16,7 +17,9 @@ const FIT = { model: 'm', size: 6000, learnt_at: null, budget: 4999, is_budget_s
 const SETTINGS = ['fit', 'model', 'policy', 'tokenBudget', 'triggerRatio'];
 const PINNED = { pin_first_messages: true };
 
-interface Request extends Partial<Pick<ModelCall, 'settings' | 'rights'>> {
+interface Request extends Partial<
+  Pick<ModelCall, 'settings' | 'rights' | 'apps' | 'storesSetters'>
+> {
   readonly fields?: object;
 }
 
@@ -162,5 +165,20 @@ test('a request passes as it came only under a policy that shows messages as the
   assert.deepEqual(
     all.map(({ isTransparent }) => isTransparent),
     [true, true, true, false, false, false, false, false],
+  );
+});
+
+test("an existing context takes the entry's budget only once setters are stored", async () => {
+  const entries = parseApps({ '*': { scope: 'all', token_budget: 3000 } }, assert.fail);
+  const apps = { of: () => entries.get('*') ?? assert.fail() };
+  const stored = { token_budget: 4999, model_fit: FIT };
+  const budgets = await Promise.all([
+    settingsOf(stored, { apps, storesSetters: false }),
+    settingsOf(stored, { apps, storesSetters: true }),
+    settingsOf(null, { apps, storesSetters: false }),
+  ]);
+  assert.deepEqual(
+    budgets.map(({ budget }) => budget),
+    [4999, 3000, 3000],
   );
 });
