@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { zstdDecompressSync } from 'node:zlib';
+import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { storedId } from '../../src/contexts/index.ts';
 import { call, type Answer } from '../support/processes.ts';
 import type { Client } from './client.ts';
@@ -163,6 +164,30 @@ export async function checkReplicas(client: Client, chat: Conversation): Promise
     });
     client.journal.count('replica equals log');
   }
+}
+
+/**
+ * Waits until each leader has compared the state hashes of all its changed groups, a few each
+ * second. A hash covers the whole log of its group. A difference then shows in the nodes' logs.
+ */
+export async function awaitComparisons({ nodes, journal }: Site): Promise<void> {
+  const sweeps = nodes.map(async ({ url }) => {
+    const comparisons = async (): Promise<number> => {
+      const { text } = await call(`${url}/metrics`);
+      return Number(/^fastpaca_state_comparisons_total (\d+)$/m.exec(text)?.[1] ?? assert.fail());
+    };
+    const first = await comparisons();
+    let [before, now] = [-1, first];
+    while (now > before && now - first < GROUP_COUNT) {
+      await journal.sleep(3000);
+      before = now;
+      now = await comparisons();
+    }
+    return now;
+  });
+  const total = (await Promise.all(sweeps)).reduce((sum, count) => sum + count);
+  assert.ok(total > 0, 'no leader has compared the hashes of its replicas');
+  journal.counts.set('replica hashes compared', total);
 }
 
 /** Waits until the job `archive` is well on every node. */

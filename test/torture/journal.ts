@@ -40,7 +40,12 @@ const CHECKS = [
   ...(['context read', 'log read', 'window read', 'tail read'] as const),
   ...(['recall', 'file read', 'file gone'] as const),
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
-  ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
+  ...([
+    'archive equals log',
+    'replica equals log',
+    'replica hashes compared',
+    'marker in an answer',
+  ] as const),
   ...(['append of a peak is there once', 'refused append is absent'] as const),
   ...(['recall by meaning', 'recall without the model'] as const),
   ...(['kept vector', 'job vectors is done'] as const),

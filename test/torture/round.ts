@@ -8,6 +8,7 @@ import { PREVIOUS_RELEASE, releasedServer } from '../support/released.ts';
 import { createContexts } from '../support/retrying.ts';
 import {
   awaitArchiveJobs,
+  awaitComparisons,
   awaitErasures,
   checkArchive,
   checkReplicas,
@@ -168,6 +169,7 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   await Promise.all(feeds.map((feed) => feed.compareWithListing()));
   await checkDeletedRows(site);
   await awaitVectors(site, seed);
+  await awaitComparisons(site);
   await checkFiles(site);
   await awaitArchiveJobs(site);
   for (const { url } of nodes) await history.check(url);
