@@ -9,7 +9,9 @@ import { createContexts, textsOf } from '../support/retrying.ts';
 const message = (text: string) => ({ message: { role: 'user', parts: [{ type: 'text', text }] } });
 
 async function append(url: string, id: string, text: string, key: string): Promise<Answer> {
-  return call(`${url}/v1/contexts/${id}/messages`, 'POST', message(text), { 'idempotency-key': key });
+  return call(`${url}/v1/contexts/${id}/messages`, 'POST', message(text), {
+    'idempotency-key': key,
+  });
 }
 
 describe('three nodes', () => {
@@ -30,7 +32,9 @@ describe('three nodes', () => {
       const seen = await call(`${urls()[(i + 1) % 3] ?? b}/v1/contexts/any`);
       assert.equal(seen.json['last_seq'], i + 1);
     }
-    const windows = await Promise.all([a, b, c].map(async (url) => (await call(`${url}/v1/contexts/any/context`)).text));
+    const windows = await Promise.all(
+      [a, b, c].map(async (url) => (await call(`${url}/v1/contexts/any/context`)).text),
+    );
     assert.equal(new Set(windows).size, 1);
   });
 
@@ -39,7 +43,11 @@ describe('three nodes', () => {
       const { json } = await call(`${urls()[0]}/v1/cluster`);
       const nodes = json['nodes'] as { id: string; leaders: number }[];
       const counts = nodes.map((node) => node.leaders);
-      return json['coordinator'] === 'node-1' && counts.reduce((a, b) => a + b, 0) >= 256 && Math.max(...counts) - Math.min(...counts) <= 2;
+      return (
+        json['coordinator'] === 'node-1' &&
+        counts.reduce((a, b) => a + b, 0) >= 256 &&
+        Math.max(...counts) - Math.min(...counts) <= 2
+      );
     });
   });
 
@@ -73,7 +81,9 @@ describe('three nodes', () => {
     await Promise.all([cluster.node(1).kill('SIGKILL'), cluster.node(2).kill('SIGKILL')]);
     await until('the survivor to notice', async () => {
       const { status, json } = await append(alone.url, 'any', 'lonely', 'lonely');
-      return status === 503 && json['error'] === 'raft_unavailable' && json['outcome'] === 'not_applied';
+      return (
+        status === 503 && json['error'] === 'raft_unavailable' && json['outcome'] === 'not_applied'
+      );
     });
     const stale = await call(`${alone.url}/v1/contexts/any?consistency=stale`);
     assert.equal(stale.status, 200);
@@ -97,10 +107,16 @@ describe('three nodes', () => {
       return status === 503 && text.includes('set the same FASTPACA_CLUSTER_SECRET on every node');
     });
     await until('the log to say so too', async () => /no key in common/.test(await node.log()));
-    assert.equal((await append(cluster.node(0).url, 'any', 'two of three', 'two-of-three')).status, 201);
+    assert.equal(
+      (await append(cluster.node(0).url, 'any', 'two of three', 'two-of-three')).status,
+      201,
+    );
     // Its vote would be the second of three: without it nothing may commit.
     await cluster.node(1).kill('SIGKILL');
-    await until('the survivor to be without a quorum', async () => (await append(cluster.node(0).url, 'any', 'never', 'never')).status === 503);
+    await until(
+      'the survivor to be without a quorum',
+      async () => (await append(cluster.node(0).url, 'any', 'never', 'never')).status === 503,
+    );
     await cluster.node(1).startReady();
     assert.equal((await append(cluster.node(0).url, 'any', 'two again', 'two-again')).status, 201);
   });
@@ -112,7 +128,12 @@ describe('damage', () => {
   before(async () => {
     cluster = await ClusterProcesses.start(3);
     contexts = await createContexts(cluster.node(0).url, 'rot', 8);
-    for (const id of contexts) for (let i = 0; i < 20; i++) assert.equal((await append(cluster.node(0).url, id, `${i} ${'y'.repeat(3000)}`, `rot-${i}`)).status, 201);
+    for (const id of contexts)
+      for (let i = 0; i < 20; i++)
+        assert.equal(
+          (await append(cluster.node(0).url, id, `${i} ${'y'.repeat(3000)}`, `rot-${i}`)).status,
+          201,
+        );
   });
   after(() => cluster.stop());
 
@@ -125,15 +146,32 @@ describe('damage', () => {
     await flipByteOfText(victim.dir, /\.ldb$/, 'y'.repeat(200));
     await victim.startReady();
     await until('the damage to be found', async () => {
-      for (const id of contexts) await call(`${victim.url}/v1/contexts/${id}/messages?consistency=stale`);
+      for (const id of contexts)
+        await call(`${victim.url}/v1/contexts/${id}/messages?consistency=stale`);
       return /"type":"damage"/.test(await victim.log());
     });
-    for (const id of contexts) assert.equal((await textsOf(victim.url, id)).length, 20, 'the damaged node answers from sound replicas');
+    for (const id of contexts)
+      assert.equal(
+        (await textsOf(victim.url, id)).length,
+        20,
+        'the damaged node answers from sound replicas',
+      );
     assert.equal((await append(url, contexts[0] ?? '', 'still here', 'after')).status, 201);
-    await until('another replica to take its place', async () => {
-      const { groups, moves } = (await call(`${victim.url}/v1/cluster`)).json as { groups: { state: string }[]; moves: unknown[] };
-      return /"type":"replicas_made"/.test(await victim.log()) && moves.length === 0 && groups.every(({ state }) => state !== 'damaged');
-    }, 60_000);
+    await until(
+      'another replica to take its place',
+      async () => {
+        const { groups, moves } = (await call(`${victim.url}/v1/cluster`)).json as {
+          groups: { state: string }[];
+          moves: unknown[];
+        };
+        return (
+          /"type":"replicas_made"/.test(await victim.log()) &&
+          moves.length === 0 &&
+          groups.every(({ state }) => state !== 'damaged')
+        );
+      },
+      60_000,
+    );
   });
 
   test('a flipped bit in the write-ahead log prevents the start, and the others keep serving', async () => {
@@ -143,7 +181,12 @@ describe('damage', () => {
     victim.start();
     assert.deepEqual(await victim.exited(), { code: 2, signal: null });
     assert.match(await victim.logTail(), /is damaged at byte \d+/);
-    for (const id of contexts.slice(1)) await until(`${id} to be read`, async () => (await call(`${cluster.node(0).url}/v1/contexts/${id}`)).json['last_seq'] === 20);
+    for (const id of contexts.slice(1))
+      await until(
+        `${id} to be read`,
+        async () =>
+          (await call(`${cluster.node(0).url}/v1/contexts/${id}`)).json['last_seq'] === 20,
+      );
   });
 });
 

@@ -10,7 +10,12 @@ import { buildPeerApp } from '../../src/http/peer-app.ts';
 import { PeerKeys, PeerDialer, PeerDoor } from '../../src/transport/channel.ts';
 import { Founding } from '../../src/cluster/founding.ts';
 import { encodeDocument } from '../../src/transport/documents.ts';
-import { recordDigest, openIdentity, readFounded, type FoundingRecord } from '../../src/transport/identity.ts';
+import {
+  recordDigest,
+  openIdentity,
+  readFounded,
+  type FoundingRecord,
+} from '../../src/transport/identity.ts';
 import { readTableCopy } from '../../src/cluster/topology-machine.ts';
 import { foundingTopology } from '../../src/cluster/topology.ts';
 import { ApiError } from '../../src/base/errors.ts';
@@ -56,7 +61,9 @@ class Member {
     this.secrets = secrets;
     members.push(this);
     this.server.on('connection', (socket: Socket) => this.#sockets.add(socket));
-    this.server.on('upgrade', (request, socket, head) => (this.#door === null ? socket.destroy() : this.#door.handleUpgrade(request, socket, head)));
+    this.server.on('upgrade', (request, socket, head) =>
+      this.#door === null ? socket.destroy() : this.#door.handleUpgrade(request, socket, head),
+    );
   }
 
   async listen(): Promise<this> {
@@ -77,7 +84,11 @@ class Member {
     const founding = new Founding({
       facts: this.facts,
       identity,
-      self: { name: identity.name, storeId: identity.storeId, address: this.advertised ?? this.address },
+      self: {
+        name: identity.name,
+        storeId: identity.storeId,
+        address: this.advertised ?? this.address,
+      },
       clusterSize: this.size,
       founder: this.founder,
       seeds: this.seeds,
@@ -98,7 +109,11 @@ class Member {
       },
     });
     this.founding = founding;
-    this.app = await buildPeerApp({ serverFactory: (handler) => door.createServer(handler), mount: (app) => this.#mount(app, founding), metrics: { peerRefused: () => undefined } });
+    this.app = await buildPeerApp({
+      serverFactory: (handler) => door.createServer(handler),
+      mount: (app) => this.#mount(app, founding),
+      metrics: { peerRefused: () => undefined },
+    });
     this.#door = door;
     await founding.open();
   }
@@ -133,7 +148,8 @@ class Member {
   #mount(app: FastifyInstance, founding: Founding): void {
     app.addHook('preHandler', ({ body, socket }, _reply, serve) => {
       this.asked += 1;
-      const asker = typeof body === 'object' && body !== null && 'name' in body ? String(body.name) : '';
+      const asker =
+        typeof body === 'object' && body !== null && 'name' in body ? String(body.name) : '';
       if (this.deafTo.has(asker)) socket.destroy();
       else serve();
     });
@@ -150,16 +166,26 @@ interface GroupOptions {
   readonly secrets?: readonly string[];
 }
 
-async function group<const Names extends readonly string[]>(names: Names, options: GroupOptions = {}) {
-  const made = await Promise.all(names.map((name) => new Member(name, options.size ?? names.length, options.secrets ?? ['s']).listen()));
+async function group<const Names extends readonly string[]>(
+  names: Names,
+  options: GroupOptions = {},
+) {
+  const made = await Promise.all(
+    names.map((name) =>
+      new Member(name, options.size ?? names.length, options.secrets ?? ['s']).listen(),
+    ),
+  );
   for (const member of made) member.seeds = made.map((other) => other.address);
   return made as { [At in keyof Names]: Member };
 }
 
-const states = async (): Promise<string> => members.map((m) => `${m.name}: ${m.founding?.state} ${m.missing}`).join('\n');
-const until = (condition: () => boolean, what: string, boundMs = 30_000): Promise<void> => untilOrTell(what, condition, boundMs, states);
+const states = async (): Promise<string> =>
+  members.map((m) => `${m.name}: ${m.founding?.state} ${m.missing}`).join('\n');
+const until = (condition: () => boolean, what: string, boundMs = 30_000): Promise<void> =>
+  untilOrTell(what, condition, boundMs, states);
 
-const allFounded = (group: readonly Member[]): boolean => group.every((member) => member.founding?.state === 'founded');
+const allFounded = (group: readonly Member[]): boolean =>
+  group.every((member) => member.founding?.state === 'founded');
 
 /** No two committed records share a store, which is what "never two clusters" means. */
 function assertOneCluster(group: readonly Member[]): void {
@@ -180,7 +206,8 @@ async function untilOneCluster(nodes: readonly Member[]): Promise<void> {
   assertOneCluster(nodes);
 }
 
-const found = (nodes: readonly Member[]): Promise<void> => Promise.all(nodes.map((node) => node.start())).then(() => untilOneCluster(nodes));
+const found = (nodes: readonly Member[]): Promise<void> =>
+  Promise.all(nodes.map((node) => node.start())).then(() => untilOneCluster(nodes));
 
 /** Lets every member look around a few more times, so that what must not happen had its chance. */
 async function letThemLook(group: readonly Member[]): Promise<void> {
@@ -192,7 +219,10 @@ async function letThemLook(group: readonly Member[]): Promise<void> {
 test('three nodes found one cluster of themselves, each told once', async () => {
   const nodes = await group(['c', 'a', 'b']);
   await found(nodes);
-  assert.deepEqual(nodes[0]?.founded?.members.map((member) => member.name), ['a', 'b', 'c']);
+  assert.deepEqual(
+    nodes[0]?.founded?.members.map((member) => member.name),
+    ['a', 'b', 'c'],
+  );
   for (const node of nodes) {
     assert.equal(node.records.length, 1);
     assert.equal(node.missing, '');
@@ -234,7 +264,10 @@ test('with a named founder, another node waits for it and joins', async () => {
   await until(() => other.asked > 2, 'it to have found only itself');
   await founder.start();
   await until(() => allFounded([founder, other]), 'both to belong to a cluster');
-  assert.deepEqual(other.founded?.members.map(({ name }) => name), ['b']);
+  assert.deepEqual(
+    other.founded?.members.map(({ name }) => name),
+    ['b'],
+  );
 });
 
 test('two of three wait, name who is missing, and found when the third comes', async () => {
@@ -256,7 +289,9 @@ for (const victim of ['a', 'b', 'c']) {
         const nodes = await group(['a', 'b', 'c']);
         const crashing = nodes.find((node) => node.name === victim);
         assert.ok(crashing);
-        await Promise.all(nodes.map((node) => node.start(node === crashing ? { put, when } : null)));
+        await Promise.all(
+          nodes.map((node) => node.start(node === crashing ? { put, when } : null)),
+        );
         await until(() => crashing.fatals === 1 && crashing.founding === null, 'the crash');
         await crashing.start();
         await untilOneCluster(nodes);
@@ -268,13 +303,22 @@ for (const victim of ['a', 'b', 'c']) {
 
 test('all three crash again and again at every step and still end in one cluster', async () => {
   const nodes = await group(['a', 'b', 'c']);
-  const points: (CrashPoint | null)[] = [{ put: 1, when: 'after' }, { put: 1, when: 'before' }, { put: 1, when: 'after' }, null];
+  const points: (CrashPoint | null)[] = [
+    { put: 1, when: 'after' },
+    { put: 1, when: 'before' },
+    { put: 1, when: 'after' },
+    null,
+  ];
   const life = async (node: Member): Promise<void> => {
     for (const point of points) {
       const before = node.fatals;
       await node.start(point);
       if (point === null) return;
-      await until(() => node.fatals > before || node.founding?.state === 'founded', 'crash or founding', 3000).catch(() => undefined);
+      await until(
+        () => node.fatals > before || node.founding?.state === 'founded',
+        'crash or founding',
+        3000,
+      ).catch(() => undefined);
       await node.stop();
     }
   };
@@ -288,7 +332,10 @@ test('islands never found, and become one cluster when they meet', async () => {
   for (const node of [a, b]) node.deafTo.add('c');
   c.deafTo.add('a').add('b');
   await Promise.all(nodes.map((node) => node.start()));
-  await until(() => /seen a, b;/.test(a.missing) && /seen c; 2 more needed/.test(c.missing), 'reasons');
+  await until(
+    () => /seen a, b;/.test(a.missing) && /seen c; 2 more needed/.test(c.missing),
+    'reasons',
+  );
   await letThemLook(nodes);
   assert.ok(nodes.every((node) => node.founded === null && node.founding?.state === 'founding'));
   for (const node of nodes) node.deafTo.clear();
@@ -319,11 +366,17 @@ test('a node that comes after the founding is a joiner and says so', async () =>
   await until(() => allFounded(nodes.filter((node) => node !== c)), 'a, b, d found');
   await c?.start();
   await until(() => c?.founding?.state === 'joiner', 'c is a joiner');
-  await until(() => /node '[abd]' does not admit this node: not today/.test(c?.missing ?? ''), 'the reason');
+  await until(
+    () => /node '[abd]' does not admit this node: not today/.test(c?.missing ?? ''),
+    'the reason',
+  );
   assertOneCluster(nodes);
   for (const node of nodes) node.admits = true;
   await untilOneCluster(nodes);
-  assert.ok(c && readTableCopy(c.facts) !== null, 'with the table, for its members are not what the record says');
+  assert.ok(
+    c && readTableCopy(c.facts) !== null,
+    'with the table, for its members are not what the record says',
+  );
 });
 
 for (const secrets of [[], ['s']]) {
@@ -335,7 +388,10 @@ for (const secrets of [[], ['s']]) {
     const { clusterId, mintedKey } = a.founded ?? assert.fail('a is founded');
     const inherit = (node: Member, addresses: readonly string[]): Promise<void> => {
       node.seeds = [];
-      return new FileFacts(node.disk).put('rejoin', encodeDocument({ clusterId, mintedKey, addresses, reason: 'it forgot' }));
+      return new FileFacts(node.disk).put(
+        'rejoin',
+        encodeDocument({ clusterId, mintedKey, addresses, reason: 'it forgot' }),
+      );
     };
     await inherit(lone, []);
     await lone.start();
@@ -353,9 +409,15 @@ test('a store that took the place of another does not join a cluster that it is 
   const [b, c] = await group(['b', 'c'], { size: 1 });
   Object.assign(b, { seeds: [], admits: true });
   await b.start();
-  await new FileFacts(c.disk).put('rejoin', encodeDocument({ clusterId: 'lost', mintedKey: '', addresses: [], reason: 'it forgot' }));
+  await new FileFacts(c.disk).put(
+    'rejoin',
+    encodeDocument({ clusterId: 'lost', mintedKey: '', addresses: [], reason: 'it forgot' }),
+  );
   await c.start();
-  await until(() => /node 'b' belongs to cluster .*, but this node to cluster lost/.test(c.missing), 'the reason');
+  await until(
+    () => /node 'b' belongs to cluster .*, but this node to cluster lost/.test(c.missing),
+    'the reason',
+  );
   await letThemLook([b]);
   assert.deepEqual([c.founding?.state, c.founded], ['joiner', null]);
 });
@@ -366,17 +428,26 @@ test('more nodes than the cluster has members: the lowest names them all and pro
   // a, which alone may propose, sees nobody until the others are there.
   for (const node of others) node.deafTo.add('a');
   await Promise.all(nodes.map((node) => node.start()));
-  await until(() => others.every((node) => node.founding?.discovery.seen().length === 3), 'the others see all');
+  await until(
+    () => others.every((node) => node.founding?.discovery.seen().length === 3),
+    'the others see all',
+  );
   // The three higher names must not found without the lowest, which they see.
   assert.ok(others.every((node) => node.founding?.hello().promised === null));
-  await until(() => /4 nodes are here: a, b, c, d; FASTPACA_CLUSTER_SIZE/.test(others[0]?.missing ?? ''), 'the reason');
+  await until(
+    () => /4 nodes are here: a, b, c, d; FASTPACA_CLUSTER_SIZE/.test(others[0]?.missing ?? ''),
+    'the reason',
+  );
   assert.ok(nodes.every((node) => node.founded === null));
 });
 
 test('two nodes with one name are reported and do not found', async () => {
   const nodes = await group(['a', 'b', 'b'], { size: 3 });
   await Promise.all(nodes.map((node) => node.start()));
-  await until(() => nodes.every((node) => /more than one node is named 'b'/.test(node.missing)), 'the clash');
+  await until(
+    () => nodes.every((node) => /more than one node is named 'b'/.test(node.missing)),
+    'the clash',
+  );
   await letThemLook(nodes);
   assert.ok(nodes.every((node) => node.founded === null));
 });
@@ -385,7 +456,10 @@ test('an address that leads to another node brings no promise: nobody promises f
   const [a, b] = await group(['a', 'b']);
   b.advertised = a.address;
   await Promise.all([a.start(), b.start()]);
-  await until(() => /'b' has not promised .*: another node answers at/.test(a.missing), 'the reason');
+  await until(
+    () => /'b' has not promised .*: another node answers at/.test(a.missing),
+    'the reason',
+  );
   assert.deepEqual([a.founded, b.founded], [null, null]);
 });
 
@@ -414,7 +488,12 @@ for (const secrets of [['s'], []]) {
       await until(() => /does not admit this node: not today/.test(c.missing), 'the reason');
     } else {
       // It lost the key that founding minted.
-      await until(() => /a node at .* has a key that this node lacks/.test(c.missing) && /set the same FASTPACA_CLUSTER_SECRET on every node/.test(c.missing), 'the reason');
+      await until(
+        () =>
+          /a node at .* has a key that this node lacks/.test(c.missing) &&
+          /set the same FASTPACA_CLUSTER_SECRET on every node/.test(c.missing),
+        'the reason',
+      );
     }
     assert.equal(c.founded, null);
     assert.notEqual(old, null);
@@ -437,7 +516,10 @@ test('a wiped node that met the founded cluster does not found with other empty 
   }
   await letThemLook(empties);
   assert.ok(empties.every((node) => node.founded === null));
-  assert.match(empties[0]?.missing ?? '', /node 'c' cannot take part: node '[abc]' (asks to join|does not admit)|asking node '[ab]' to join failed/);
+  assert.match(
+    empties[0]?.missing ?? '',
+    /node 'c' cannot take part: node '[abc]' (asks to join|does not admit)|asking node '[ab]' to join failed/,
+  );
   assert.equal(empties[0]?.founding?.hello().promised, null);
 });
 
@@ -462,7 +544,10 @@ test('a member promises one record for ever and names both when asked for anothe
   const storeId = node.founding?.hello().storeId ?? '';
   const record = (clusterId: string): FoundingRecord => ({
     clusterId,
-    members: [{ name: 'a', storeId: 'a-store', address: 'nowhere.invalid:1' }, { name: 'b', storeId, address: node.address }],
+    members: [
+      { name: 'a', storeId: 'a-store', address: 'nowhere.invalid:1' },
+      { name: 'b', storeId, address: node.address },
+    ],
     mintedKey: 'k',
   });
   const ask = async (path: string, body: object): Promise<{ status: number; body: object }> => {
@@ -470,17 +555,31 @@ test('a member promises one record for ever and names both when asked for anothe
     return { status: answer.statusCode, body: answer.json() };
   };
   // Two proposals at the same moment: one wins, and stays the winner.
-  const [first, second] = await Promise.all(['one', 'two'].map((id) => ask('/founding/promise', { record: record(id) })));
+  const [first, second] = await Promise.all(
+    ['one', 'two'].map((id) => ask('/founding/promise', { record: record(id) })),
+  );
   assert.deepEqual([first?.status, second?.status], [200, 409]);
-  assert.match(JSON.stringify(second?.body), /has promised cluster one of a, b; it cannot promise cluster two/);
+  assert.match(
+    JSON.stringify(second?.body),
+    /has promised cluster one of a, b; it cannot promise cluster two/,
+  );
   await node.stop();
   await node.start();
   assert.equal((await ask('/founding/promise', { record: record('two') })).status, 409);
   assert.equal((await ask('/founding/promise', { record: record('one') })).status, 200);
-  assert.equal((await ask('/founding/commit', { digest: recordDigest(record('two')) })).status, 409);
+  assert.equal(
+    (await ask('/founding/commit', { digest: recordDigest(record('two')) })).status,
+    409,
+  );
   assert.equal(node.founded, null);
-  assert.equal((await ask('/founding/commit', { digest: recordDigest(record('one')) })).status, 200);
-  assert.deepEqual(node.records.map((committed) => committed.clusterId), ['one']);
+  assert.equal(
+    (await ask('/founding/commit', { digest: recordDigest(record('one')) })).status,
+    200,
+  );
+  assert.deepEqual(
+    node.records.map((committed) => committed.clusterId),
+    ['one'],
+  );
   assert.equal((await ask('/founding/promise', { record: { clusterId: 'x' } })).status, 400);
 });
 
@@ -490,7 +589,10 @@ test('without the key nobody takes part', async () => {
   a.seeds = [b.address];
   b.seeds = [a.address];
   await Promise.all([a.start(), b.start()]);
-  await until(() => /no key in common/.test(a.missing) && /no key in common/.test(b.missing), 'the reason');
+  await until(
+    () => /no key in common/.test(a.missing) && /no key in common/.test(b.missing),
+    'the reason',
+  );
   assert.deepEqual([a.founded, b.founded], [null, null]);
 });
 
@@ -524,10 +626,22 @@ test('without a secret, a node promises no record that its proposer has not show
   const [a, b] = await group(['a', 'b', 'c'], { secrets: [] });
   await Promise.all([a.start(), b.start()]);
   await letThemLook([a, b]);
-  const known = [a, b].map(({ name, address, founding }) => ({ name, address, storeId: founding?.hello().storeId }));
-  const record = { clusterId: 'forged', members: [...known, { name: 'z', address: a.address, storeId: 'z' }], mintedKey: 'k' };
+  const known = [a, b].map(({ name, address, founding }) => ({
+    name,
+    address,
+    storeId: founding?.hello().storeId,
+  }));
+  const record = {
+    clusterId: 'forged',
+    members: [...known, { name: 'z', address: a.address, storeId: 'z' }],
+    mintedKey: 'k',
+  };
   for (const node of [a, b]) {
-    const answer = await node.app?.inject({ method: 'POST', path: '/founding/promise', body: { record } });
+    const answer = await node.app?.inject({
+      method: 'POST',
+      path: '/founding/promise',
+      body: { record },
+    });
     assert.match(answer?.body ?? '', /no node of its FASTPACA_CLUSTER_SEED proposes/);
   }
 });

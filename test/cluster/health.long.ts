@@ -20,11 +20,17 @@ describe('readiness', () => {
     first.health.open();
     await until('it to be ready', () => first.health.ready().ready);
     mesh.cut(second.name);
-    for (const node of [first, second]) node.host.peerDown(node === first ? second.name : first.name);
+    for (const node of [first, second])
+      node.host.peerDown(node === first ? second.name : first.name);
     second.health.open();
     const { ready, status, reason } = second.health.ready();
     assert.deepEqual([ready, status], [false, 'starting']);
-    assert.match(reason ?? '', new RegExp(`^3 groups have no leader or are catching up \\(${GROUP}, ${GROUP + 1}, ${TOPOLOGY_GROUP}\\)$`));
+    assert.match(
+      reason ?? '',
+      new RegExp(
+        `^3 groups have no leader or are catching up \\(${GROUP}, ${GROUP + 1}, ${TOPOLOGY_GROUP}\\)$`,
+      ),
+    );
     mesh.heal();
     await until('the second to be ready', () => second.health.ready().ready);
   });
@@ -75,12 +81,29 @@ describe('leader transfers', () => {
   const start = (node: MeshNode): void => {
     const view = new TopologyView(node.name);
     view.update(mesh.topology);
-    const transfers = new LeaderTransfers({ self: node.name, host: node.host, network: node.network, view, isReached: () => true, judge: new LagJudge({ now: () => performance.now(), isStarting: () => false, logger: SILENT }), standingOf: () => undefined, logger: SILENT, now: () => performance.now() });
+    const transfers = new LeaderTransfers({
+      self: node.name,
+      host: node.host,
+      network: node.network,
+      view,
+      isReached: () => true,
+      judge: new LagJudge({
+        now: () => performance.now(),
+        isStarting: () => false,
+        logger: SILENT,
+      }),
+      standingOf: () => undefined,
+      logger: SILENT,
+      now: () => performance.now(),
+    });
     running.set(node, { transfers, timer: setInterval(() => transfers.round(mesh.topology), 250) });
   };
   const groups = [0, 1, 2, 3, 4, 5, 6, 7];
   const ledBy = (node: MeshNode): number[] => groups.filter((group) => node.host.isLeader(group));
-  const isSpread = (): boolean => groups.every((group) => mesh.running(mesh.topology.groups[group]?.preferred ?? '')?.host.isLeader(group));
+  const isSpread = (): boolean =>
+    groups.every((group) =>
+      mesh.running(mesh.topology.groups[group]?.preferred ?? '')?.host.isLeader(group),
+    );
 
   it('moves leaders to where they are wanted, and not back to a node that just handed them over', async () => {
     mesh = await Mesh.start(3, { groups });
@@ -105,7 +128,10 @@ describe('leader transfers', () => {
     await mesh.stop('node-2');
     for (const group of groups) await mesh.leader(group);
     // Long enough for the others to have looked once.
-    await until('a look', async () => (await new Promise((resolve) => setTimeout(resolve, 600)), true));
+    await until(
+      'a look',
+      async () => (await new Promise((resolve) => setTimeout(resolve, 600)), true),
+    );
     start(await mesh.open('node-2'));
     await until('leaders to be where they are preferred', isSpread, 40_000);
   });

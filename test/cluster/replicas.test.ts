@@ -11,19 +11,29 @@ import { Storage } from '../../src/storage/storage.ts';
 import { newDirectory } from '../storage/stores.ts';
 
 const directory = newDirectory();
-const MEMBERS = ['a', 'b', 'c'].map((name) => ({ name, storeId: `store-${name}`, address: `${name}:1` }));
+const MEMBERS = ['a', 'b', 'c'].map((name) => ({
+  name,
+  storeId: `store-${name}`,
+  address: `${name}:1`,
+}));
 const TABLE = foundingTopology({ clusterId: 'c0ffee', members: MEMBERS, mintedKey: 'beef' });
 
 /** TABLE with new numbers for all replicas of node c, as after its disk was replaced. */
 function renewed(revision: number): Topology {
   const groups = TABLE.groups.map((placement) => {
-    const replicas = placement.replicas.map((replica) => (replica.node === 'c' ? { ...replica, id: placement.nextReplica, phase: 'changing' as const } : replica));
+    const replicas = placement.replicas.map((replica) =>
+      replica.node === 'c'
+        ? { ...replica, id: placement.nextReplica, phase: 'changing' as const }
+        : replica,
+    );
     return { ...placement, replicas, nextReplica: placement.nextReplica + 1 };
   });
   return { ...TABLE, revision, groups };
 }
 
-async function running(name: string): Promise<{ storage: Storage; replicas: Replicas; fatals: Error[]; close: () => Promise<void> }> {
+async function running(
+  name: string,
+): Promise<{ storage: Storage; replicas: Replicas; fatals: Error[]; close: () => Promise<void> }> {
   const storage = await Storage.open(join(directory, name));
   const fatals: Error[] = [];
   const fatal = (error: Error): void => void fatals.push(error);
@@ -34,14 +44,23 @@ async function running(name: string): Promise<{ storage: Storage; replicas: Repl
       storage,
       transport: { send: () => false, bufferedBytes: () => 0 },
       machine,
-      snapshots: { fetch: (_group, _from, _index, done) => done(new Error('no snapshots here'), null) },
+      snapshots: {
+        fetch: (_group, _from, _index, done) => done(new Error('no snapshots here'), null),
+      },
       directory: { node: () => undefined },
       schedule: setImmediate,
       fatal,
       onLeader: () => undefined,
     },
   );
-  const replicas = new Replicas({ self: 'c', storage, host, onRemoved: () => undefined, logger: createLogger({ level: 'silent', node: 'c' }), fatal });
+  const replicas = new Replicas({
+    self: 'c',
+    storage,
+    host,
+    onRemoved: () => undefined,
+    logger: createLogger({ level: 'silent', node: 'c' }),
+    fatal,
+  });
   const close = async (): Promise<void> => {
     await replicas.close();
     host.stop();
@@ -73,17 +92,25 @@ test('a replica that existed and is missing counts as damaged, and returns only 
   const first = await running('gone');
   await first.replicas.open(TABLE);
   await first.storage.deleteGroup(7);
-  assert.deepEqual(first.replicas.damaged(), [{ group: 7, replica: 3, reason: 'its rows are gone' }]);
+  assert.deepEqual(first.replicas.damaged(), [
+    { group: 7, replica: 3, reason: 'its rows are gone' },
+  ]);
   first.replicas.update({ ...TABLE, revision: 2 });
   await first.close();
   const again = await running('gone');
   await again.replicas.open({ ...TABLE, revision: 3 });
-  assert.deepEqual([again.storage.groups().some(({ group }) => group === 7), again.replicas.damaged().length], [false, 1]);
+  assert.deepEqual(
+    [again.storage.groups().some(({ group }) => group === 7), again.replicas.damaged().length],
+    [false, 1],
+  );
   await again.replicas.close();
   await again.close();
   const later = await running('gone');
   await later.replicas.open(renewed(4));
-  assert.deepEqual(later.storage.groups().map(({ replica }) => replica), new Array(257).fill(4));
+  assert.deepEqual(
+    later.storage.groups().map(({ replica }) => replica),
+    new Array(257).fill(4),
+  );
   assert.deepEqual([later.replicas.damaged(), later.fatals], [[], []]);
   await later.close();
 });

@@ -10,7 +10,11 @@ import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
 async function stopped(node: NodeProcess, signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
   assert.deepEqual(await node.kill(signal), { code: 0, signal: null }, await node.logTail());
-  assert.match(await node.logTail(), /"type":"stopped"/, 'everything was closed before the process ended');
+  assert.match(
+    await node.logTail(),
+    /"type":"stopped"/,
+    'everything was closed before the process ended',
+  );
 }
 
 /** A TCP connection that sends `bytes` and reads nothing. */
@@ -32,7 +36,9 @@ describe('stopping nodes of three', () => {
     const [big = ''] = await createContexts(node.url, 'big', 1);
     const text = 'z'.repeat(200_000);
     for (let i = 0; i < 40; i++) {
-      const answer = await call(`${node.url}/v1/contexts/${big}/messages`, 'POST', { message: { role: 'user', parts: [{ type: 'text', text }] } });
+      const answer = await call(`${node.url}/v1/contexts/${big}/messages`, 'POST', {
+        message: { role: 'user', parts: [{ type: 'text', text }] },
+      });
       assert.equal(answer.status, 201, answer.text);
     }
     const agent = new Agent({ keepAlive: true });
@@ -42,15 +48,36 @@ describe('stopping nodes of three', () => {
       idle.end();
       await once(idle, 'close');
       sockets.push(await hold(node, ''));
-      sockets.push(await hold(node, 'POST /v1/contexts/big-0/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{"mess'));
-      sockets.push(await hold(node, 'GET /v1/contexts/big-0/messages HTTP/1.1\r\nHost: x\r\nAccept: application/x-ndjson\r\n\r\n'));
-      sockets.push(await hold(node, 'GET /v1/contexts/big-0/stream?cursor=0 HTTP/1.1\r\nHost: x\r\nAccept: text/event-stream\r\n\r\n'));
+      sockets.push(
+        await hold(
+          node,
+          'POST /v1/contexts/big-0/messages HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{"mess',
+        ),
+      );
+      sockets.push(
+        await hold(
+          node,
+          'GET /v1/contexts/big-0/messages HTTP/1.1\r\nHost: x\r\nAccept: application/x-ndjson\r\n\r\n',
+        ),
+      );
+      sockets.push(
+        await hold(
+          node,
+          'GET /v1/contexts/big-0/stream?cursor=0 HTTP/1.1\r\nHost: x\r\nAccept: text/event-stream\r\n\r\n',
+        ),
+      );
       const stream = await StreamClient.open(streamUrl(node.url, big));
       process.kill(stalled.pid, 'SIGSTOP');
       const stopping = stopped(node);
-      await until('readiness to be off', async () => (await node.readiness()).text.includes('draining'));
+      await until('readiness to be off', async () =>
+        (await node.readiness()).text.includes('draining'),
+      );
       const answered = await call(`${node.url}/health/live`);
-      assert.equal(answered.headers.get('connection'), 'close', 'while clients are given notice, the node answers and says that it closes');
+      assert.equal(
+        answered.headers.get('connection'),
+        'close',
+        'while clients are given notice, the node answers and says that it closes',
+      );
       process.kill(node.pid, 'SIGTERM');
       process.kill(node.pid, 'SIGINT');
       await stopping;
@@ -68,7 +95,9 @@ describe('stopping nodes of three', () => {
     const [last, dead, stalled] = [cluster.node(1), cluster.node(0), cluster.node(2)];
     await dead.kill('SIGKILL');
     process.kill(stalled.pid, 'SIGSTOP');
-    const lonely = call(`${last.url}/v1/contexts/big-0/messages`, 'POST', { message: { role: 'user', parts: [{ type: 'text', text: 'lonely' }] } });
+    const lonely = call(`${last.url}/v1/contexts/big-0/messages`, 'POST', {
+      message: { role: 'user', parts: [{ type: 'text', text: 'lonely' }] },
+    });
     try {
       await stopped(last, 'SIGINT');
       const { status, json } = await lonely;

@@ -6,7 +6,9 @@ import { call, startCluster, type NodeProcess, until } from '../support/processe
 import { SERVER_SOURCE } from '../support/programs.ts';
 import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';
 
-const LATER_VERSION = { NODE_OPTIONS: `--import=${new URL('later/register.ts', import.meta.url).href}` };
+const LATER_VERSION = {
+  NODE_OPTIONS: `--import=${new URL('later/register.ts', import.meta.url).href}`,
+};
 
 async function formats(node: NodeProcess): Promise<unknown> {
   return (await call(`${node.url}/v1/cluster`)).json['formats'];
@@ -24,18 +26,29 @@ describe('a later version', () => {
     for (const [i, node] of cluster.nodes.entries()) {
       const before = writers.count;
       await until('appends to flow', () => writers.count > before + 50);
-      assert.deepEqual(await formats(node), { disk: 1, wire: 1, command: COMMAND_FORMAT }, 'a member speaks less');
+      assert.deepEqual(
+        await formats(node),
+        { disk: 1, wire: 1, command: COMMAND_FORMAT },
+        'a member speaks less',
+      );
       assert.deepEqual(await node.kill('SIGTERM'), { code: 0, signal: null });
       await node.startReady(LATER_VERSION, SERVER_SOURCE);
       const after = writers.count;
       await until('appends to flow through both versions', () => writers.count > after + 50);
       assert.ok(cluster.nodes.every((other) => other.running));
       if (i > 0) continue;
-      await until('an answer to a request of an unknown kind', async () => /"type":"later_request".*"failure":"remote_error"/.test(await node.log()));
+      await until('an answer to a request of an unknown kind', async () =>
+        /"type":"later_request".*"failure":"remote_error"/.test(await node.log()),
+      );
       assert.doesNotMatch(await node.log(), /malformed frame/);
     }
     for (const node of cluster.nodes) {
-      await until('the formats to be raised', async () => JSON.stringify(await formats(node)) === JSON.stringify({ disk: 1, wire: 2, command: COMMAND_FORMAT + 1 }));
+      await until(
+        'the formats to be raised',
+        async () =>
+          JSON.stringify(await formats(node)) ===
+          JSON.stringify({ disk: 1, wire: 2, command: COMMAND_FORMAT + 1 }),
+      );
     }
     const raised = writers.count;
     await until('appends to flow in the new format', () => writers.count > raised + 100);
@@ -43,7 +56,10 @@ describe('a later version', () => {
     await old.kill('SIGTERM');
     old.start();
     assert.deepEqual(await old.exited(), { code: 2, signal: null });
-    assert.match(await old.logTail(), /the cluster uses wire format 2, this program speaks up to 1: run the version that the other nodes run, or a later one/);
+    assert.match(
+      await old.logTail(),
+      /the cluster uses wire format 2, this program speaks up to 1: run the version that the other nodes run, or a later one/,
+    );
     old.start(LATER_VERSION, SERVER_SOURCE);
     await cluster.ready();
     await writers.stop();

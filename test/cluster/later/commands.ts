@@ -1,5 +1,10 @@
 /** The next command format: a new last field, which a reader of the present format refuses. */
-import { COMMAND_FORMAT as PRESENT_FORMAT, decodeCommand as decodePresent, encodeCommand as encodePresent, formatOf } from '../../../src/contexts/records/commands.ts';
+import {
+  COMMAND_FORMAT as PRESENT_FORMAT,
+  decodeCommand as decodePresent,
+  encodeCommand as encodePresent,
+  formatOf,
+} from '../../../src/contexts/records/commands.ts';
 import type { Command } from '../../../src/contexts/index.ts';
 
 export * from '../../../src/contexts/records/commands.ts';

@@ -6,7 +6,10 @@ const LATER_KIND = 250;
 
 export class PeerLinks extends EarlierLinks {
   private readonly asking = setInterval(() => {
-    for (const node of this.up()) this.request(node, LATER_KIND as never, new Uint8Array(), 1000, (failure) => console.log(JSON.stringify({ type: 'later_request', node, failure })));
+    for (const node of this.up())
+      this.request(node, LATER_KIND as never, new Uint8Array(), 1000, (failure) =>
+        console.log(JSON.stringify({ type: 'later_request', node, failure })),
+      );
   }, 500);
 
   override close(): Promise<void> {

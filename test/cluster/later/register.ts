@@ -15,6 +15,8 @@ registerHooks({
   resolve(specifier, context, nextResolve) {
     const resolved = nextResolve(specifier, context);
     const replacement = replacements.get(resolved.url);
-    return replacement === undefined || context.parentURL === replacement ? resolved : { ...resolved, url: replacement };
+    return replacement === undefined || context.parentURL === replacement
+      ? resolved
+      : { ...resolved, url: replacement };
   },
 });

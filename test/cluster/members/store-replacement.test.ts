@@ -4,7 +4,12 @@ import { access, mkdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, test } from 'node:test';
 import { encodeDocument } from '../../../src/transport/documents.ts';
-import { openIdentity, storedIdentity, writeFounded, type NodeIdentity } from '../../../src/transport/identity.ts';
+import {
+  openIdentity,
+  storedIdentity,
+  writeFounded,
+  type NodeIdentity,
+} from '../../../src/transport/identity.ts';
 import { type RefusalCode, StoreFence } from '../../../src/transport/fencing.ts';
 import { deleteSetAside, openStore, readRejoin } from '../../../src/cluster/store-replacement.ts';
 import { writeTableCopy } from '../../../src/cluster/topology-machine.ts';
@@ -12,7 +17,11 @@ import { foundingTopology } from '../../../src/cluster/topology.ts';
 import { Storage } from '../../../src/storage/storage.ts';
 import { newDirectory } from '../../storage/stores.ts';
 
-const MEMBERS = ['a', 'b', 'c'].map((name, i) => ({ name, storeId: `store-${name}`, address: `127.0.0.1:${7001 + i}` }));
+const MEMBERS = ['a', 'b', 'c'].map((name, i) => ({
+  name,
+  storeId: `store-${name}`,
+  address: `127.0.0.1:${7001 + i}`,
+}));
 let directory = '';
 const setAside: { path: string; reason: string }[] = [];
 
@@ -22,9 +31,19 @@ beforeEach(() => {
 });
 
 const path = (...names: string[]): string => join(directory, ...names);
-const exists = (...names: string[]): Promise<boolean> => access(path(...names)).then(() => true, () => false);
-const openOrReplace = (prepare = (at: string): Promise<Storage> => Storage.open(at)): Promise<Storage> =>
-  openStore(directory, { open: () => Storage.open(directory), prepare, onSetAside: (path, reason) => setAside.push({ path, reason }) });
+const exists = (...names: string[]): Promise<boolean> =>
+  access(path(...names)).then(
+    () => true,
+    () => false,
+  );
+const openOrReplace = (
+  prepare = (at: string): Promise<Storage> => Storage.open(at),
+): Promise<Storage> =>
+  openStore(directory, {
+    open: () => Storage.open(directory),
+    prepare,
+    onSetAside: (path, reason) => setAside.push({ path, reason }),
+  });
 
 /** A member's store, fenced by a peer. */
 async function fenced(code: RefusalCode, wasMember = false): Promise<NodeIdentity> {
@@ -32,14 +51,24 @@ async function fenced(code: RefusalCode, wasMember = false): Promise<NodeIdentit
   const identity = await openIdentity(storage.facts, 'c');
   await writeFounded(storage.facts, { clusterId: 'c0ffee', members: MEMBERS, mintedKey: 'beef' });
   await storage.facts.put('mine', encodeDocument({ of: identity.storeId }));
-  await new StoreFence({ facts: storage.facts, identity, promises: () => 0, wasMember: () => wasMember }).fence('a', { code, reason: 'it forgot' });
+  await new StoreFence({
+    facts: storage.facts,
+    identity,
+    promises: () => 0,
+    wasMember: () => wasMember,
+  }).fence('a', { code, reason: 'it forgot' });
   await storage.close();
   return identity;
 }
 
 async function assertReplaces(old: NodeIdentity): Promise<void> {
   const storage = await openOrReplace();
-  assert.deepEqual(readRejoin(storage.facts), { clusterId: 'c0ffee', mintedKey: 'beef', addresses: ['127.0.0.1:7001', '127.0.0.1:7002'], reason: 'it forgot' });
+  assert.deepEqual(readRejoin(storage.facts), {
+    clusterId: 'c0ffee',
+    mintedKey: 'beef',
+    addresses: ['127.0.0.1:7001', '127.0.0.1:7002'],
+    reason: 'it forgot',
+  });
   assert.equal(storage.facts.get('mine'), undefined, 'nothing else is taken over');
   assert.deepEqual(storage.groups(), []);
   const identity = await openIdentity(storage.facts, null);
@@ -73,14 +102,23 @@ test('a removed store is deleted only if its drain had ended', async () => {
     const old = await fenced('removed');
     const storage = await Storage.open(directory);
     // Until the drain ends, one replica is still leaving.
-    const leaving = (group: number) => (isDrained || group !== 7 ? [] : [{ id: 3, node: 'c', voter: true, phase: 'leaving' as const }]);
-    const groups = founded.groups.map((placement, group) => ({ ...placement, replicas: [...placement.replicas.slice(0, 2), ...leaving(group)] }));
+    const leaving = (group: number) =>
+      isDrained || group !== 7
+        ? []
+        : [{ id: 3, node: 'c', voter: true, phase: 'leaving' as const }];
+    const groups = founded.groups.map((placement, group) => ({
+      ...placement,
+      replicas: [...placement.replicas.slice(0, 2), ...leaving(group)],
+    }));
     await writeTableCopy(storage.facts, { ...founded, groups });
     await storage.close();
     const next = await openOrReplace();
     assert.notEqual(storedIdentity(next.facts)?.storeId, old.storeId);
     await next.close();
-    assert.deepEqual([setAside.length, await exists('db.set-aside')], isDrained ? [0, false] : [1, true]);
+    assert.deepEqual(
+      [setAside.length, await exists('db.set-aside')],
+      isDrained ? [0, false] : [1, true],
+    );
   }
 });
 
@@ -104,7 +142,10 @@ test('a crash while the next store is prepared leaves the old one, and the next 
     throw new Error('crash');
   };
   await assert.rejects(openOrReplace(crash), /crash/);
-  assert.deepEqual([await exists('db'), await exists('db.next', 'db'), await exists('db.set-aside')], [true, true, false]);
+  assert.deepEqual(
+    [await exists('db'), await exists('db.next', 'db'), await exists('db.set-aside')],
+    [true, true, false],
+  );
   await (await openOrReplace()).close();
   await assertReplaces(old);
 });
@@ -122,7 +163,12 @@ test('only the last store that was set aside is kept', async () => {
   await (await openOrReplace()).close();
   const second = await openOrReplace();
   const identity = await openIdentity(second.facts, 'c');
-  await new StoreFence({ facts: second.facts, identity, promises: () => 0, wasMember: () => false }).fence('a', { code: 'rolled_back', reason: 'again' });
+  await new StoreFence({
+    facts: second.facts,
+    identity,
+    promises: () => 0,
+    wasMember: () => false,
+  }).fence('a', { code: 'rolled_back', reason: 'again' });
   await second.close();
   const third = await openOrReplace();
   assert.equal(readRejoin(third.facts)?.reason, 'again');
