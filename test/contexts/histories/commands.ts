@@ -142,8 +142,9 @@ export const STATES = {
     usual: { call_end: 35, draft_add: 10, draft_finish: 8, draft_end: 5, draft_stop: 2 },
   },
   'owned by its first speaker': {
-    holds: ({ config }) => config.ownership?.basis === 'first' && config.ownership.owner !== '',
-    usual: { purge_owned: 1 },
+    holds: ({ config: { ownership }, format }) =>
+      format >= 10 && ownership?.basis === 'first' && ownership.owner !== '',
+    usual: { purge_owned: 6 },
   },
   'owned by a guess': {
     holds: ({ config }) => config.ownership?.basis === 'history',

@@ -5,6 +5,7 @@
 import { groupOf } from '../../../src/base/context-id.ts';
 import type { Command, Reply } from '../../../src/contexts/index.ts';
 import { Dice } from '../../providers/simulation/dice.ts';
+import { put } from '../../support/contexts-fixture.ts';
 import { restoreMessagesOf } from './archive-commands.ts';
 import { draftsOf } from './call-commands.ts';
 import { attachOf } from './client-commands.ts';
@@ -158,7 +159,7 @@ export class History {
     if (dice.chance(0.04) && this.#earlier.length > 0)
       await this.#send(dice.pick(this.#earlier.slice(-12)));
     else if (dice.chance(0.012) && this.#format >= 8) await this.#cool(context);
-    else if (dice.chance(0.003)) await this.#bury(context);
+    else if (dice.chance(0.004)) await this.#bury(context);
     else if (dice.chance(0.02) && this.#isSpent(scene)) this.#replace(context);
     else await this.#run(this.#chooseType(scene), context);
   }
@@ -209,8 +210,13 @@ export class History {
     for (const type of [...erasure, ...acks, 'cool_begin'] as const) await this.#run(type, context);
   }
 
-  /** Takes a context through all stages of a purge. */
+  /** Takes a context through all stages of a purge or an expiry. */
   async #bury(context: string): Promise<void> {
+    if (this.#format >= 8 && this.#dice.chance(0.5)) {
+      await this.#propose({ ...put({ ttlSeconds: 5 }), context });
+      this.#nowMs += DAY_MS;
+      for (const type of ['expire', 'purge_defer'] as const) await this.#run(type, context);
+    }
     const stages = ['own_id', 'purge', 'purge_step', 'purge_done', 'purge', 'forget'] as const;
     for (const type of stages.filter((each) => firstFormatOf(each) <= this.#format)) {
       if (type === 'forget') this.#nowMs += 3 * DAY_MS;
