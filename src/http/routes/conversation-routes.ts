@@ -87,11 +87,13 @@ function conversationOf(id: string, context: Buffer): Buffer {
   return toJson({ id: plainId(id), object: 'conversation', created_at: Math.floor(Date.parse(createdAt) / 1000), metadata });
 }
 
-/** Of a conversation that is created at an application's URL. Null if the entry gives it none. */
-function settingsOfApp(name: string, settings: AppSettings): PutSettings | null {
+/** Of a conversation that is created at an application's URL. Null if it needs none. `isExempt`: from the retention of `*`. */
+function settingsOfApp(name: string, settings: AppSettings, isExempt: boolean): PutSettings | null {
   // The first write names a retention, which is no caller's choice.
   const change = withEntry({ setBy: { ttlSeconds: 'default' } }, null, { name, entry: defaultsOf(settings), isCovered: true, write: 'call' });
-  return change.link === undefined ? null : change;
+  if (change.link !== undefined) return change;
+  // Without a link, its next change of settings would follow `*`.
+  return isExempt ? { ...change, link: { name, hasUpstream: false } } : null;
 }
 
 function mountConversations(api: Api, deps: ApiRouteDeps): void {
@@ -111,12 +113,12 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
     request.audited = { to: plainId(id) };
     const name = appInOriginalUrl(request);
-    const ofApp = name === undefined ? null : settingsOfApp(name, deps.apps.of(name));
     const common = deps.apps.of(EVERY_APP);
     // An application without a retention must not get that of `*`.
-    const exemption = name !== undefined && common.scope === 'all' && common.ttlSeconds ? null : undefined;
+    const isExempt = name !== undefined && common.scope === 'all' && Boolean(common.ttlSeconds);
+    const ofApp = name === undefined ? null : settingsOfApp(name, deps.apps.of(name), isExempt);
     // The retention is in the first write, so that it holds if the second one fails.
-    const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds ?? exemption };
+    const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds ?? (isExempt ? null : undefined) };
     const from = requesterOf(request);
     if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config), RIGHTS, from);
     else {

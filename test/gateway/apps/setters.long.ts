@@ -164,6 +164,20 @@ test("at an application's URL, its budget replaces a choice, and leaves with the
   assert.equal(await afterCall(), 'model 10000 last_n null');
 });
 
+test("a conversation that its application exempts from the retention of * takes the application's later one", async () => {
+  const common = { '*': { scope: 'all', ttl_seconds: 3600 } };
+  for (const body of [{}, { items: [user('Hello')] }]) {
+    await save({ ...common, shop: { ttl_seconds: null } });
+    const conversation = String((await send('POST /apps/shop/conversations', body))['id']);
+    await send(`PUT /contexts/${conversation}`, { metadata: { title: 'T' } });
+    assert.equal(await shown(conversation), '8000 400 last_n null');
+    await save({ ...common, shop: { ttl_seconds: 7200 } });
+    await send('POST /apps/shop/responses', { model: 'gpt-4o', input: 'Hi', conversation });
+    assert.equal((await infoOf(conversation)).ttl_seconds, 7200);
+  }
+  await save({});
+});
+
 const KINDS = ['plain', 'old-limit', 'asked', 'put', 'header', 'created'];
 
 test('an export and an import keep every setting and its setter', async () => {
