@@ -5,7 +5,7 @@ import { groupOf } from '../../src/base/context-id.ts';
 import { defaultsIn, parseApps } from '../../src/config/apps-file.ts';
 import { settersOf, TURN_FORMAT } from '../../src/contexts/index.ts';
 import { settingsOf } from '../../src/ingest/index.ts';
-import { Mesh } from '../support/mesh.ts';
+import { GROUP, Mesh } from '../support/mesh.ts';
 
 const IDS = ['c', 'replaced', 'rewound', 'finished', 'cut', 'old', 'fork', 'new'];
 const apps = { defaults: defaultsIn(parseApps({}, assert.fail)), of: () => Object() };
@@ -93,4 +93,14 @@ test("while no setters are stored, an existing context does not take the entry's
     ['old', 'fork', 'new'].map((id) => configOf(id).tokenBudget),
     [8000, 8000, 500],
   );
+});
+
+test('while no setters are stored, a node without the replica reads nothing to append', async (t) => {
+  const cluster = await Mesh.start(4, { groups: [GROUP], apps });
+  t.after(() => cluster.close());
+  useFormerFormat(cluster, t);
+  const stranger = cluster.strangers(GROUP)[0] ?? assert.fail();
+  await stranger.store.append('c', json({ create: {}, message }), null);
+  const sent = cluster.requests.filter(({ from }) => from === stranger.name);
+  assert.equal(new Set(sent.map(({ kind }) => kind)).size, 1);
 });
