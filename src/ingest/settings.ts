@@ -112,7 +112,7 @@ function putSettings(fields: ValueOf<typeof PUT_BODY>, texts: ReadonlyMap<string
     ...(policy && { policy: setter('policy'), limit: policy.limit === undefined ? 'default' : setter('limit') }),
     ...(ttl !== undefined && { ttlSeconds: setter('ttl_seconds') }),
   };
-  return {
+  return withMarkedDefaults({
     ...(Object.keys(setBy).length > 0 && { setBy }),
     ...(tokenBudget === undefined ? {} : { tokenBudget }),
     ...(triggerRatio === undefined ? {} : { triggerRatio }),
@@ -122,6 +122,17 @@ function putSettings(fields: ValueOf<typeof PUT_BODY>, texts: ReadonlyMap<string
     ...(model === undefined ? {} : { model: model ?? '' }),
     ...(dialect === undefined ? {} : { dialect: dialect ?? '' }),
     ...(ttl === undefined ? {} : { ttlSeconds: ttl ?? 0 }),
+  });
+}
+
+/** A setting that a body marks as the default gets the default's value. The gateway's default policy has options of its own, so only the strategy counts. */
+function withMarkedDefaults(settings: PutSettings): PutSettings {
+  const { setBy, policy } = settings;
+  return {
+    ...settings,
+    ...(setBy?.tokenBudget === 'default' && { tokenBudget: DEFAULT_CONFIG.tokenBudget }),
+    ...(setBy?.policy === 'default' && policy?.strategy !== DEFAULT_POLICY.strategy && { policy: DEFAULT_POLICY, targetRatioGiven: false }),
+    ...(setBy?.ttlSeconds === 'default' && { ttlSeconds: DEFAULT_CONFIG.ttlSeconds }),
   };
 }
 
@@ -169,8 +180,9 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   const named = settings.policy ?? before.policy;
   const policy = { ...named, limit: setBy.limit === 'default' ? defaultLimit(named, setBy.tokenBudget) : (settings.limit ?? before.policy.limit) };
   const link = settings.link ?? before.app;
-  // An application's policy serves conversations of any budget. Reads limit what does not fit.
-  const mustFit = tokenBudget !== NO_BUDGET && setBy.policy !== 'app' && settings.hasAppPolicy !== true;
+  // An application's policy serves conversations of any budget. Reads limit what does not fit. A body's `set_by` does not make a policy one of these.
+  const isOfApp = settings.hasAppPolicy === true || (setBy.policy === 'app' && settings.setBy?.policy === undefined);
+  const mustFit = tokenBudget !== NO_BUDGET && !isOfApp;
   if (mustFit && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
   // Only a new value is checked. If the budget is lowered later, reads limit recall to half of it.
   const isRecallChanged = policy.recallTokens !== current?.policy.recallTokens;

@@ -195,3 +195,23 @@ test('an older context takes the retention at its next change, unless it has ano
 test('a scope is url or all', () => {
   assert.throws(() => parseApps({ a: { scope: 'any' } }, assert.fail), /scope must be url or all/);
 });
+
+test("a setting that a body marks as the default has the default's value", () => {
+  const set_by = { token_budget: 'default', policy: 'default', ttl_seconds: 'default' };
+  const body = { token_budget: 50_000, policy: { strategy: 'manual' }, ttl_seconds: 9, set_by };
+  let config: ContextConfig | null = null;
+  for (const time of ['creation', 'repetition']) {
+    config = stored(config ?? DEFAULT_CONFIG, settingsToStore(config, settingsOf(body)));
+    assert.equal(shown(config), '8000 400 last_n 0', time);
+  }
+});
+
+test("a policy that a body marks as the entry's must fit the budget", () => {
+  for (const config of [{ summary_tokens: 9000 }, { recall_tokens: 501 }]) {
+    const policy = { strategy: 'summary', config };
+    const body = { token_budget: 1000, policy, set_by: { policy: 'app' } };
+    assert.throws(() => settingsToStore(null, settingsOf(body)), { code: 'invalid_request' });
+    const ofEntry = put([of('shop'), { token_budget: 1000 }], shop({ policy }));
+    assert.equal(shown(ofEntry), '1000! 10000 summary 0');
+  }
+});

@@ -14,7 +14,19 @@ export function withOptions(file: Settings = {}, options: Settings = {}) {
     ...(options.token_budget !== undefined && { token_budget: 'caller' }),
     ...(options.policy !== undefined && { policy: 'caller', limit: 'caller' }),
   };
-  return settings;
+  return settings.set_by.policy === 'app' ? withFittedPolicy(settings) : settings;
+}
+
+/** An entry's policy may exceed a budget, and reads limit it. A node refuses that from a caller. */
+function withFittedPolicy<S extends Settings>(settings: S): S {
+  const { token_budget: budget = DEFAULT_CONFIG.tokenBudget, policy } = settings;
+  if (!policy?.config) return settings;
+  const config: Record<string, unknown> = { ...policy.config };
+  const limits = { summary_tokens: budget - 1, recall_tokens: Math.floor(budget / 2) };
+  for (const [name, max] of Object.entries(limits)) {
+    if (Number(config[name]) > max) config[name] = max;
+  }
+  return { ...settings, policy: { ...policy, config } as typeof policy };
 }
 
 /**

@@ -18,3 +18,18 @@ test("an imported expiry stays, even if it was an entry's", () => {
     assert.deepEqual([ttlSeconds, setBy?.ttlSeconds], [31_536_000, 'caller']);
   }
 });
+
+test("an entry's policy that exceeds the exported budget is fitted to it", () => {
+  const config = { summary_tokens: 9000, recall_tokens: 4000 };
+  const { policy } = mergeSettings(
+    null,
+    settingsOf({
+      ...withOptions({
+        token_budget: 1001,
+        policy: { strategy: 'summary', config },
+        set_by: { policy: 'app' },
+      }),
+    }),
+  );
+  assert.deepEqual([policy.summary?.tokens, policy.recallTokens], [1000, 500]);
+});
