@@ -1,13 +1,16 @@
 /**
  * The table of all commands. To add one, give it a codec in records/commands.ts, a handler, and a
- * row here. apply.ts runs a command by its row:
+ * row here. Older replicas cannot decode it, so propose it only once the cluster uses a format that
+ * no release has (records/format-rules.ts). apply.ts runs a command by its row:
  *
  *   kind        simple     Changes one life of a context, and is refused if it names another life.
  *                          It may be a step of a compound command.
- *               compound   Runs simple commands as its steps, all or none.
+ *               compound   Runs simple commands as its steps, all or none. A step has its own
+ *                          `needs`, and of its consequences those for the header and the files.
  *               direct     Is about one context, but reads and stores the header by itself.
  *               group      Is about a whole group. It has no preconditions and no consequences.
- *   cold        What happens first if the context's rows are in the archive (see below).
+ *   cold        What happens first if the context's rows are in the archive (see below). Only an
+ *               active or tombstoned context can be cold.
  *   needs       For each state of the context: 'runs', or the reply that the command gets instead.
  *   run         The handler. It writes through the transaction. If it refuses, nothing is stored.
  *   followedBy  The consequences, in the same entry. Each acts only if the handler did what it
@@ -266,8 +269,10 @@ const COMMANDS: { readonly [T in Command['type']]: Row<CommandOf<T> & Command> }
     hasContent: true,
   },
   /**
-   * Stores the answer and the call's record. Steps: append or draft_finish, then model_call. If the
-   * call is no longer open, its answer is refused, and a report alone completes its record.
+   * Ends an open call. Steps: draft_add for its last chunks; draft_finish for the answer, or append
+   * if no chunk was stored; a rewind or removals if it takes its question back; model_call. If the
+   * call is no longer open, a command with an answer or chunks is refused whole. The node then
+   * sends only the usage report, which completes the call's record.
    */
   call_end: {
     kind: 'compound',
