@@ -5,6 +5,7 @@ import { COMMAND_FORMAT, decodeMessageRow } from '../../../src/contexts/index.ts
 import type { Command, NewMessage } from '../../../src/contexts/index.ts';
 import { TURN_FORMAT } from '../../../src/contexts/records/format-rules.ts';
 import { append, codeOf, MemoryRows, message, put, text } from '../../support/contexts-fixture.ts';
+import type { Part } from '../../support/contexts-fixture.ts';
 import { begin } from '../marks/calls.ts';
 import { by } from '../models/people.ts';
 
@@ -83,4 +84,20 @@ it('beyond the limit of hashed JSON, equal bytes and respelt questions keep thei
   const respelt = message('user', [{ text: long, type: 'text' }]);
   rows.run(from('', append([...answers.slice(-1), respelt], { rewindTo: 1 })));
   assert.deepEqual(newestAuthors(rows, 2), ['bob', 'bob']);
+});
+
+it('beyond that limit, a respelt answer keeps its author by its id, or else by its tokens', () => {
+  const long = 'a'.repeat(900_000);
+  const answer = (i: number, part: Part, id = ''): NewMessage => ({
+    ...message('assistant', [part], { each: 100 + i }),
+    idText: new TextEncoder().encode(id),
+  });
+  const answers = Array.from({ length: 10 }, (_, i) =>
+    answer(i, text(long + i), i === 9 ? '"last"' : ''),
+  );
+  const rows = roomWith(answers, COMMAND_FORMAT);
+  const respelt = (i: number): Part => ({ text: long + i, type: 'text' });
+  const again = [answer(8, respelt(8)), answer(50, respelt(9), '"last"'), answer(51, respelt(51))];
+  rows.run(from('ada', append(by('ada', again), { rewindTo: 1 })));
+  assert.deepEqual(newestAuthors(rows, 3), ['bob', 'bob', 'ada']);
 });

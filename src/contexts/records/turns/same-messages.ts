@@ -4,7 +4,8 @@
  *
  *   before `sameAsJson`   their bytes are equal
  *   before `sameByHash`   their JSON values are equal
- *   since then            the hashes of their JSON values or of their bytes are equal
+ *   since then            the hashes of their JSON values or of their bytes are equal. If one was
+ *                         too large to hash as JSON, equal ids or equal counted tokens suffice
  */
 import { equalBytes, textOf } from '../../../base/codec.ts';
 import { hashOfBytes, hashOfJson } from '../../../messages/content-hashes.ts';
@@ -19,9 +20,8 @@ const LARGE_TEXT_BYTES_MAX = 16 * 1024 * 1024;
 /** A message up to this size is always hashed as JSON. */
 const SMALL_BYTES_MAX = 4096;
 /**
- * Limit on the bytes of larger messages that are hashed as JSON. Further ones are the same only if
- * their bytes are. Stored and new messages each have this limit. Users' messages have it for
- * themselves, so that large answers never cost a question its author.
+ * Limit on the bytes of larger messages that are hashed as JSON. Stored and new messages each have
+ * this limit. Users' messages have it for themselves, so that large answers never cost a question its author.
  */
 const HASHED_BYTES_MAX = 6 * 1024 * 1024;
 
@@ -29,6 +29,10 @@ type Source = Pick<Target, 'rows' | 'context' | 'format'>;
 
 interface Hashed {
   readonly id: string;
+  /** The role and the number of parts. */
+  readonly shape: string;
+  /** Null if the client has given the count. */
+  readonly tokens: number | null;
   /** Each begins with the message's shape. '': not computed. */
   readonly bytesHash: string;
   readonly jsonHash: string;
@@ -62,12 +66,25 @@ export function findOriginals(
   hasher.turnToNewMessages();
   const sought = messages.map((message) => hasher.hash(message, () => message.partsText));
 
-  const take = (one: Hashed | null, fits: (id: string) => boolean): number | undefined => {
-    const index = stored.findIndex((each) => one && fits(each.id) && isSame(each, one, format));
+  const take = (one: Hashed | null, fits: (each: Hashed, one: Hashed) => boolean) => {
+    const index = one === null ? -1 : stored.findIndex((each) => fits(each, one));
     return index === -1 ? undefined : stored.splice(index, 1)[0]?.seq;
   };
-  const byId = sought.map((one) => take(one, (id) => id !== '' && id === one?.id));
-  return sought.map((one, i) => byId[i] ?? take(one, (id) => mayShareId(id, one?.id ?? '')));
+  const tests: ((a: Hashed, b: Hashed) => boolean)[] = [
+    (a, b) => a.id !== '' && a.id === b.id && isSame(a, b, format),
+    (a, b) => mayShareId(a.id, b.id) && isSame(a, b, format),
+    ...(hasRule(format, 'sameByHash') ? [seemsSame] : []),
+  ];
+  const found: (number | undefined)[] = [];
+  for (const test of tests) for (const [i, one] of sought.entries()) found[i] ??= take(one, test);
+  return found;
+}
+
+/** For messages beyond the limit. A copy that lost its author would outlive that author's erasure. */
+function seemsSame(a: Hashed, b: Hashed): boolean {
+  if (a.shape !== b.shape || (a.jsonHash !== '' && b.jsonHash !== '')) return false;
+  if (a.id !== '' && b.id !== '') return a.id === b.id;
+  return a.tokens !== null && a.tokens === b.tokens;
 }
 
 function isSame(a: Hashed, b: Hashed, format: number): boolean {
@@ -117,6 +134,8 @@ class Hasher {
     const needsBytes = (isByHash || !isByJson) && this.#lengths.has(partsText.length);
     return {
       id: isByJson ? idKey(message.idText) : '',
+      shape,
+      tokens: message.tokensGiven ? null : message.tokens,
       bytesHash: needsBytes ? shape + hashOfBytes(partsText) : '',
       jsonHash: json ? shape + hashOfJson(json) : '',
       readParts: isInlined ? () => new LargeTexts(rows, context).inline(reread()) : reread,
