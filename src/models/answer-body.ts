@@ -31,7 +31,7 @@ export async function decompressed({ headers, body }: RawAnswer): Promise<Answer
     .toReversed()
     .slice(0, ENCODINGS_MAX);
   if (decoders.length === 0) return body;
-  const [first] = await beginningOf(body, 1);
+  const [first] = await beginningOf(body);
   if (first === undefined) return withReaders(Readable.from([]));
   // Some servers send deflate without its wrapper.
   const isRaw = decoders[0] === zlib.createInflate && first % 16 !== ZLIB_METHOD;
@@ -46,14 +46,24 @@ export function withReaders(body: Readable): AnswerBody {
   return Object.assign(body, { text: () => text(body), arrayBuffer: () => arrayBuffer(body) });
 }
 
-/** The first `size` bytes, or all of a shorter body. They stay in the stream. */
-export function beginningOf(body: Readable, size: number): Promise<Buffer> {
+/** The first bytes, as soon as they are enough or the body has ended. They stay in the stream. */
+export function beginningOf(
+  body: Readable,
+  isEnough: (bytes: Buffer) => boolean = () => true,
+): Promise<Buffer> {
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
+  let seen = 0;
   const read = (): void => {
-    const bytes: Buffer | null = body.read(size);
+    const bytes: Buffer | null = body.read(Math.max(seen + 1, body.readableLength));
     if (bytes === null) return;
-    body.off('readable', read).unshift(bytes);
-    resolve(bytes);
+    // Only a body that has ended gives fewer bytes than were asked for.
+    if (bytes.length === seen || isEnough(bytes)) {
+      body.off('readable', read).unshift(bytes);
+      return resolve(bytes);
+    }
+    seen = bytes.length;
+    body.unshift(bytes);
+    read();
   };
   finished(body.on('readable', read), (error) => (error ? reject(error) : resolve(Buffer.of())));
   return promise;

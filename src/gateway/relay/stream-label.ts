@@ -5,10 +5,10 @@
 import { beginningOf, withReaders, type UpstreamAnswer } from '../../models/index.ts';
 
 const EVENT_STREAM = 'text/event-stream';
-/** Fewer than any event with output has, so the wait for them delays none. */
-const BEGINNING_BYTES = 24;
-/** A field or a comment. llama.cpp has the field `error`. */
-const FIRST_LINE = /^\s*(?:data|event|id|retry|error)?:/;
+/** Bounds the wait for a body that begins with white space. */
+const HELD_BYTES_MAX = 24;
+/** A comment has no name. llama.cpp has the field `error`. */
+const FIELDS = ['', 'data', 'event', 'id', 'retry', 'error'];
 
 export function isStream({ headers }: UpstreamAnswer): boolean {
   return String(headers['content-type']).toLowerCase().startsWith(EVENT_STREAM);
@@ -18,7 +18,19 @@ export function isStream({ headers }: UpstreamAnswer): boolean {
 export async function withStreamLabel(answer: UpstreamAnswer): Promise<UpstreamAnswer> {
   if (answer.error !== null || isStream(answer)) return answer;
   // The body keeps its error for the next reader.
-  const beginning = await beginningOf(answer.body, BEGINNING_BYTES).catch(() => '');
-  const label = FIRST_LINE.test(String(beginning)) && { 'content-type': EVENT_STREAM };
+  const text = await beginningOf(answer.body, isDecisive).then(trimmedText, () => '');
+  const hasField = FIELDS.some((name) => text.startsWith(`${name}:`));
+  const label = hasField && { 'content-type': EVENT_STREAM };
   return { ...answer, headers: { ...answer.headers, ...label }, body: withReaders(answer.body) };
+}
+
+/** Only bytes that may yet become a field are held back, so that no piece of output waits. */
+function isDecisive(bytes: Buffer): boolean {
+  const text = trimmedText(bytes);
+  return bytes.length >= HELD_BYTES_MAX || !FIELDS.some((name) => name.startsWith(text));
+}
+
+/** Leaves out an incomplete last character, which may be a byte order mark. */
+function trimmedText(bytes: Buffer): string {
+  return new TextDecoder().decode(bytes, { stream: true }).trimStart();
 }

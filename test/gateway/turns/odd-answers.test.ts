@@ -1,7 +1,11 @@
 /** Odd answers of an upstream: any JSON for a text or a number, wrong labels, discarded output. */
 import assert from 'node:assert/strict';
+import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { eventText } from '../../../src/gateway/relay/event-relay.ts';
+import { isStream, withStreamLabel } from '../../../src/gateway/relay/stream-label.ts';
+import { withReaders, type UpstreamAnswer } from '../../../src/models/index.ts';
 import { SUMMARY_APIS } from '../../../src/models/summaries/summary-apis.ts';
 import { say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
@@ -72,6 +76,25 @@ test('a stream is known by its first bytes, whatever its Content-Type', async ()
       }
       assert.deepEqual(await stored(id), ['When?', 'Friday.'], `${protocol.path} as ${type}`);
     }
+  }
+});
+
+test('an unlabelled body is held back only until its bytes decide, and loses none', async () => {
+  for (const [text, isEvents, ends] of [
+    ['\ufeff\r\ndata:', true, false],
+    [':', true, false],
+    ['{', false, false],
+    ['datu', false, false],
+    [' '.repeat(24), false, false],
+    ['dat', false, true],
+  ] as const) {
+    const body = withReaders(new PassThrough()) as PassThrough & UpstreamAnswer['body'];
+    const answer: Partial<UpstreamAnswer> = { error: null, headers: {}, body };
+    const labelled = withStreamLabel(answer as UpstreamAnswer);
+    for (const byte of Buffer.from(text)) await setImmediate(body.write(Buffer.of(byte)));
+    if (ends) body.end();
+    assert.equal(isStream(await labelled), isEvents, text);
+    assert.equal(String(Buffer.concat(await body.end().toArray())), text);
   }
 });
 
