@@ -92,5 +92,5 @@ export function assertCompatible(options: Options, at = ''): void {
 export function cacheQueryOf(options: Options): Pick<WindowQuery, 'cacheTtl' | 'autoCache'> {
   const cache = options.cache ?? (options.for === 'anthropic' ? 'auto' : 'none');
   if (cache === 'auto') return { autoCache: true };
-  return cache === '5m' || cache === '1h' ? { cacheTtl: cache } : {};
+  return { cacheTtl: cache === '5m' || cache === '1h' ? cache : undefined };
 }

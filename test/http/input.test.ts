@@ -227,6 +227,8 @@ test('queries arrive typed, with defaults, and limit clamped', async () => {
     ['c/context', { ...WINDOW, provider: null, cacheTtl: undefined, ifNoneMatch: null, asItems: false }, 'linearizable'],
     ['c/context?budget_tokens=5&if_version=0&full=true&consistency=linearizable', { ...WINDOW, budgetTokens: 5, ifVersion: 0, full: true, provider: null, cacheTtl: undefined, ifNoneMatch: null, asItems: false }, 'linearizable'],
     ['c/context?for=ai-sdk&at_version=7&consistency=stale', { ...WINDOW, atVersion: 7, provider: 'ai-sdk', cacheTtl: undefined, ifNoneMatch: null, asItems: false }, 'stale'],
+    ['c/context?for=anthropic', { ...WINDOW, provider: 'anthropic', autoCache: true, ifNoneMatch: null, asItems: false }, 'linearizable'],
+    ['c/context?for=anthropic&cache=none', { ...WINDOW, provider: 'anthropic', cacheTtl: undefined, ifNoneMatch: null, asItems: false }, 'linearizable'],
     ['c/context?explain=true', { ...WINDOW, fromSeq: 1, limit: 100, fold: false }, 'linearizable'],
     ['c/context?explain=true&fold=true', { ...WINDOW, fromSeq: 1, limit: 100, fold: true }, 'linearizable'],
     ['c/context?explain=true&from_seq=5&limit=5000&at_version=0&budget_tokens=9', { ...WINDOW, budgetTokens: 9, atVersion: 0, fromSeq: 5, limit: 1000, fold: false }, 'linearizable'],
