@@ -148,10 +148,13 @@ test('without the store, a request is cut to its budget or after a refusal as to
   assert.equal(await sizes({ 'fastpaca-budget': '1000' }), '200 cut');
   assert.equal(await sizes({}, tooLong(900, 3000)), '200 whole cut');
   assert.equal(await sizes({}, FILTERED), '400 whole');
-  // After a task, the same messages are an agent's outputs.
+  // After a task, the same messages are an agent's outputs. They are cut too, and the task stays.
   messages = LONG.with(0, user('Count the drafts.'));
+  const firstSent = () => textsOf(model.seen.at(-1)?.body['messages'])[0];
   assert.equal(await sizes({ 'fastpaca-budget': '1000' }), '200 cut');
-  assert.equal(await sizes({}, tooLong(900, 3000)), '400 whole');
+  assert.match(String(firstSent()), /Count the drafts/);
+  assert.equal(await sizes({}, tooLong(900, 3000)), '200 whole cut');
+  assert.match(String(firstSent()), /Count the drafts/);
 });
 
 test('a conversation is continued from stale reads, unless writes may be refused', async (t) => {
