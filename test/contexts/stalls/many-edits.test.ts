@@ -63,7 +63,8 @@ const TAKE_BACK = { ...end('c', []), answer: null, takeBack: { fromSeq: 3, toSeq
 
 function assertCheap(rows: MemoryRows, command: Command): void {
   rows.reads.clear();
-  assert.equal(codeOf(rows.run(command).reply), 'ok');
+  // Messages with one time count as one write, and a cut keeps the results of the newest write.
+  assert.equal(codeOf(rows.run(command, rows.head.createdAt + 1).reply), 'ok');
   const reads = rows.reads.get('message') ?? 0;
   assert.ok(reads <= READS_PER_EDIT_MAX * RESULTS, `${reads} reads of messages`);
   const { window, lastSeq, leadingSeq } = rows.head;

@@ -303,7 +303,7 @@ test('a beginning tells its version, its last seq and the tokens of its window',
 
 test('a window is whole unless it lacks a message, has a replacement or exceeds its budget', () => {
   const isWhole = (command: Command) => {
-    const rows = created({}, [user(), user()]);
+    const rows = created({}, [user(), assistant()]);
     assert.equal(code(rows, command), 'ok');
     return begun(rows, next(rows, 'a', { append: append([user()]) })).isWindowWhole;
   };
@@ -316,6 +316,12 @@ test('a window is whole unless it lacks a message, has a replacement or exceeds 
     compact([system()], { keepFromSeq: 1 }),
   ];
   assert.deepEqual(commands.map(isWhole), [true, true, false, false, false]);
+});
+
+test('a window stays whole beyond its limit if all messages of the turn await an answer', () => {
+  const rows = created({ policy: policy({ limit: 2 }) });
+  const turn = next(rows, 'a', { append: append([user(), user(), user()]) });
+  assert.equal(begun(rows, turn).isWindowWhole, true);
 });
 
 test('a window that has every message is not whole once a cut has shortened a result', () => {
