@@ -98,6 +98,17 @@ test('a rewind over many cuts reads few of them, and keeps the edits made since'
   await fc.assert(property, { numRuns: 20 * ROUNDS });
 });
 
+test('a rewind over many cuts leaves a manual window its prompt and newest 32,768 messages', () => {
+  const rows = created(MANUAL, [system(), system()]);
+  fill(rows, 33_000);
+  const rewindTo = rows.head.lastSeq;
+  makeManyCuts(rows);
+  run(rows, append([], { rewindTo }));
+  const newest = Array.from({ length: 32_768 }, (_, i) => rewindTo - i).toReversed();
+  assert.equal(rows.shown(), [1, 2, ...newest].join());
+  assert.partialDeepStrictEqual(rows.head.window, { count: 32_770, tokens: 327_700 });
+});
+
 test('a rewind reopens the calls of its first results, and reads no further ones', () => {
   const ids = (step: number) => Array.from({ length: 512 }, (_, i) => `${step}-${i}`);
   const steps = Array.from({ length: 12 }, (_, step) => ids(step));
