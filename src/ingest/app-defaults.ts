@@ -37,6 +37,15 @@ export interface ContextDefaults {
   readonly coversAllUrls: boolean;
 }
 
+const EMPTY_ENTRY: ContextDefaults = {
+  ttlSeconds: 0,
+  policy: undefined,
+  limit: undefined,
+  tokenBudget: undefined,
+  hasUpstream: false,
+  coversAllUrls: true,
+};
+
 /** By the name of the entry. It always has `*`. */
 export type AppDefaults = ReadonlyMap<string, ContextDefaults>;
 
@@ -80,14 +89,30 @@ export function withAppDefaults(
   const link = current?.app;
   const keepsLink = write === 'messages' && link !== undefined && link.name !== EVERY_APP;
   const name = keepsLink ? link.name : appAfter(change, current);
-  const entry = all.get(name) ?? all.get(EVERY_APP);
-  if (entry === undefined) return change;
-  const isCovered = entry.coversAllUrls;
-  // A label must not take the text of one application to the model server of another.
-  const staysLinked = link?.hasUpstream === true || !isCovered;
-  if (link !== undefined && link.name !== name && staysLinked) return change;
-  const use = { name, entry, isCovered, write };
+  const use = useOutsideGateway(all, { name, write }, link);
+  if (use === undefined) return change;
   return withEntry(withChange(change, budgetChange(change, current, use)), current, use);
+}
+
+/** Undefined if the context keeps its settings and its link, although its label names another. */
+function useOutsideGateway(
+  all: AppDefaults,
+  { name, write }: Pick<EntryUse, 'name' | 'write'>,
+  link: ContextConfig['app'],
+): EntryUse | undefined {
+  const entryOf = (app: string) => all.get(app) ?? all.get(EVERY_APP);
+  const entry = entryOf(name);
+  if (entry === undefined) return undefined;
+  const use = { name, entry, isCovered: entry.coversAllUrls, write };
+  if (link === undefined || link.name === name) return use;
+  // A label must not take the text of one application to the model server of another.
+  if (link.hasUpstream) return undefined;
+  if (use.isCovered) return use;
+  if (entry.hasUpstream) return undefined;
+  // With the scope `url`, a call has made the link, so a label does not end it.
+  if (entryOf(link.name)?.coversAllUrls !== true) return undefined;
+  // No entry covers the context now. A link cannot be removed, but `*` lets the label decide.
+  return { name: EVERY_APP, entry: EMPTY_ENTRY, isCovered: true, write };
 }
 
 export function withoutBudgets(all: AppDefaults): AppDefaults {

@@ -215,3 +215,34 @@ test("a policy that a body marks as the entry's must fit the budget", () => {
     assert.equal(shown(ofEntry), '1000! 10000 summary 0');
   }
 });
+
+const TRIAL = { scope: 'all', ttl_seconds: 600, token_budget: 900, ...lastN({ limit: 20 }) };
+
+test('a context or a fork that moves to an application without an entry gets the defaults', () => {
+  const all = fileOf({ trial: TRIAL, apart: { ttl_seconds: 50, token_budget: 70 } });
+  const source = put([of('trial')], all);
+  for (const app of ['paid', 'apart']) {
+    const fork = forkedWithDefaults({ ...source, ...settingsOf(of(app)) } as ContextConfig, all);
+    for (const moved of [put([of(app)], all, source), fork]) {
+      assert.equal(shown(moved), '8000 400 last_n 0', app);
+      assert.equal(shown(append(moved, all)), '8000 400 last_n 0', app);
+      assert.equal(shown(put([of('trial')], all, moved)), '900 20 last_n 600', app);
+    }
+  }
+  assert.equal(shown(put([{}, of('apart')], DEFAULTS)), '8000 400 last_n 0');
+  const chosen = put([{ ttl_seconds: 77 }, of('paid')], all, source);
+  assert.equal(shown(chosen), '8000 400 last_n 77!');
+});
+
+test("a label takes a context neither from an application's URL nor to another model server", () => {
+  const upstream = { url: 'http://127.0.0.1:1/v1' };
+  for (const apps of [
+    { trial: { ...TRIAL, scope: 'url' } },
+    { trial: { ...TRIAL, upstream } },
+    { trial: TRIAL, paid: { upstream } },
+  ]) {
+    const source = put([of('trial')], fileOf({ trial: { ...apps.trial, scope: 'all' } }));
+    const moved = put([of('paid')], fileOf(apps), source);
+    assert.deepEqual([shown(moved), moved.app?.name], ['900 20 last_n 600', 'trial']);
+  }
+});

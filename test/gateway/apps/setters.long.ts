@@ -178,6 +178,22 @@ test("a conversation that its application exempts from the retention of * takes 
   await save({});
 });
 
+test('a chat that moves to another application leaves the settings of the former one', async () => {
+  await save({ trial: { scope: 'all', ttl_seconds: 600, token_budget: 3000 } });
+  const paid = { metadata: { app: 'paid' } };
+  await append('moved', { metadata: { app: 'trial' } });
+  await send('POST /contexts/moved/fork', { id: 'moved-fork', ...paid });
+  assert.equal(await shown('moved'), '3000 10000 last_n 600');
+  await send('PATCH /contexts/moved/metadata', paid);
+  for (const id of ['moved', 'moved-fork']) {
+    await append(id);
+    assert.equal(await shown(id), '8000 400 last_n null', id);
+    await ask(id);
+    assert.equal(await shown(id), 'model 10000 last_n null', id);
+  }
+  await save({});
+});
+
 const KINDS = ['plain', 'old-limit', 'asked', 'put', 'header', 'created'];
 
 test('an export and an import keep every setting and its setter', async () => {
