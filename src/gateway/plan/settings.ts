@@ -217,8 +217,9 @@ function laterSettings(turn: ModelCall, info: ContextInfo, asked: Asked): PutSet
     ...(policy !== info.policy && { policy }),
   };
   const changes = Object.keys(named).length === 0 ? {} : unchosen(named);
-  // The policy is replaced as a whole, so another strategy ends the choice of a limit.
-  const dropsLimit = policy.strategy !== info.policy.strategy;
+  // A chosen limit outlasts another strategy, unless that has no limit.
+  const keepsLimit = settersOf(info.settings).limit === 'caller' && policy.strategy !== 'manual';
+  const dropsLimit = policy.strategy !== info.policy.strategy && !keepsLimit;
   return {
     ...changes,
     ...(policy !== info.policy && { setBy: dropsLimit ? { limit: 'default' } : {} }),
@@ -263,12 +264,12 @@ function recallOf({ settings: { recall_tokens } }: Turn) {
 function strategyAfter(asked: Asked, info: ContextInfo): Policy {
   const { policy } = asked;
   const { strategy, config } = info.policy;
-  const isUnsized = lacksSize(info);
+  const addsPin = lacksSize(info) && settersOf(info.settings).policy !== 'caller';
   if (policy !== undefined && policy.strategy !== strategy) {
-    const pinsFirst = isUnsized || config?.['pin_first_messages'] === true;
+    const pinsFirst = addsPin || config?.['pin_first_messages'] === true;
     return pinsFirst ? { ...policy, config: PIN_FIRST } : policy;
   }
-  return isUnsized ? { strategy, config: { ...config, ...PIN_FIRST } } : info.policy;
+  return addsPin ? { strategy, config: { ...config, ...PIN_FIRST } } : info.policy;
 }
 
 /**
