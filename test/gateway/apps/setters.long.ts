@@ -194,6 +194,19 @@ test('a chat that moves to another application leaves the settings of the former
   await save({});
 });
 
+test("a header adds recall to an entry's policy for one call", async () => {
+  await save({ shop: { scope: 'all', policy: { strategy: 'skip_parts' } } });
+  const recall = async () => Object((await infoOf('recalled')).policy.config).recall_tokens;
+  await append('recalled', OF_SHOP);
+  for (const nextWrite of [append, ask]) {
+    await ask('recalled', { 'fastpaca-recall': '200' });
+    assert.equal(await recall(), 200);
+    await nextWrite('recalled');
+    assert.equal(await recall(), undefined);
+  }
+  await save({});
+});
+
 const KINDS = ['plain', 'old-limit', 'asked', 'put', 'header', 'created'];
 
 test('an export and an import keep every setting and its setter', async () => {
