@@ -135,6 +135,17 @@ describe('put', () => {
     assert.equal(rows.run(put({ model: 'm' }, { ifConfigRevision: 0, mustExist: true })).reply.ok, true);
   });
 
+  it('an append stores its messages, but not a renewal of an outdated revision', () => {
+    const rows = created();
+    const renewing = (ifConfigRevision: number) => ({ ...append([user()]), renewal: { settings: { tokenBudget: 700 }, ifConfigRevision, mustExist: true } });
+    const state = () => [rows.head.lastSeq, rows.head.configRevision, rows.config('c')?.tokenBudget];
+    rows.run(put({ tokenBudget: 500 }));
+    assert.equal(rows.run(renewing(0)).reply.ok, true);
+    assert.deepEqual(state(), [1, 1, 500]);
+    assert.equal(rows.run(renewing(1)).reply.ok, true);
+    assert.deepEqual(state(), [2, 2, 700]);
+  });
+
   it('compares the revision, must find what must exist, refuses the tombstoned and the senseless', () => {
     const rows = new MemoryRows();
     assert.equal(codeOf(rows.run(put({}, { mustExist: true })).reply), 'context_not_found');
