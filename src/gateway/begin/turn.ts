@@ -16,7 +16,7 @@ import { ownPlaces, type Receipt } from '../end/receipt.ts';
 import { attemptOf, type PlannedTurn, type Replay } from '../find/finding.ts';
 import { addsLabels, followsRewind } from '../find/plain-turn.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
-import { refusedBytes } from '../plan/budgets.ts';
+import { refusedBytes, type TrialFit } from '../plan/budgets.ts';
 import { possibleOriginals, withReturning } from '../plan/copies.ts';
 import type { WritePlan } from '../plan/log-changes.ts';
 import { kindOfMessage } from '../plan/message-kinds.ts';
@@ -49,6 +49,7 @@ export interface OpenTurn
   readonly members: JsonObject;
   readonly question: Ending['takeBack'];
   readonly budget: number;
+  readonly trial?: TrialFit | undefined;
   /** Whether the window has all messages, and fits that budget. */
   readonly isWindowWhole: boolean;
   /** The request has all messages of the conversation. */
@@ -137,6 +138,7 @@ export async function beginTurn(
     members: protocol.ownOf(body.fields, { context: plainId(context), seq: firstSeq }),
     question: questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }),
     budget: settings.budget,
+    trial: settings.trial,
     isWindowWhole: begun.isWindowWhole && begun.usedTokens <= settings.budget,
     hasHistory,
     hasSummaryPolicy: hasSummaryPolicy(planned, settings),

@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { ModelFit } from '../../contexts/index.ts';
+import { DEFAULT_CONFIG, type ModelFit } from '../../contexts/index.ts';
 import type { ModelSizes, SizeKey } from '../../models/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
@@ -46,7 +46,7 @@ export async function fitOf(
   info: ContextInfo | null,
   sizes: ModelSizes,
   { wasRefused = false, isOfModel = false }: FitCause = {},
-): Promise<ModelFit> {
+): Promise<ModelFit & { readonly isSizeUnknown: boolean }> {
   const model = sizedName(request);
   const stored = storedFit(info);
   const kept = learntIn(stored, model);
@@ -64,10 +64,27 @@ export async function fitOf(
     !wasRefused && source !== 'default' && (stored?.budget ?? BUDGET_MAX) > 2 * within;
   const isEdited = mayExceed && request.protocol.isEditedByProvider(request.body.fields);
   const budget = isEdited ? EDITED_FACTOR * within : within;
-  const fit = { model, size, learntAt, budget: Math.min(BUDGET_MAX, budget) };
+  const isSizeUnknown = source === 'default';
+  const fit = { model, size, learntAt, budget: Math.min(BUDGET_MAX, budget), isSizeUnknown };
   if (stored === null) return fit;
   const isNear = Math.abs(fit.budget - stored.budget) <= SLACK * fit.budget;
   return isNear ? { ...fit, budget: stored.budget } : fit;
+}
+
+/**
+ * The fit of a model of unknown size, which lifts the budget so that its call is not cut. The name
+ * may just be mistyped, so `fallback` takes its place if the call fails.
+ */
+export interface TrialFit {
+  readonly fit: ModelFit;
+  readonly fallback: ModelFit;
+}
+
+/** Undefined if `fit` does not lift the budget. */
+export function trialOf(fit: ModelFit, info: ContextInfo | null): TrialFit | undefined {
+  const budget = (info?.settings ?? DEFAULT_CONFIG).tokenBudget;
+  const fallback = storedFit(info) ?? { ...fit, budget };
+  return fit.budget > fallback.budget ? { fit, fallback } : undefined;
 }
 
 export function hasFit(info: ContextInfo, fit: ModelFit): boolean {

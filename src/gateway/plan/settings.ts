@@ -23,7 +23,7 @@ import {
 } from '../../ingest/index.ts';
 import type { ModelSizes } from '../../models/index.ts';
 import { appNameIn, type ContextInfo } from '../../service/index.ts';
-import { fitOf, hasFit, type FitCause } from './budgets.ts';
+import { fitOf, hasFit, trialOf, type FitCause, type TrialFit } from './budgets.ts';
 import type { ModelCall, Turn } from '../call.ts';
 
 const MODEL_NAME = /^[!-~]{1,128}$/;
@@ -43,6 +43,7 @@ export interface CallSettings {
   readonly model: string;
   /** The token budget of this call's window. */
   readonly budget: number;
+  readonly trial?: TrialFit | undefined;
   /** True if the policy does not alter messages: it skips, masks and shortens no parts. */
   readonly isTransparent: boolean;
 }
@@ -58,7 +59,7 @@ export async function settingsFor(
   after: FitCause = {},
 ): Promise<CallSettings> {
   if (info !== null) assertSameUpstream(call, info);
-  const fit = await fitOf(call, info, sizes, after);
+  const { isSizeUnknown, ...fit } = await fitOf(call, info, sizes, after);
   const asked = info === null ? call.settings : askedBy(call);
   const use = entryUseOf(call, info, asked);
   const given = givenBudgetOf(call, info, { asked, use });
@@ -68,6 +69,7 @@ export async function settingsFor(
   const planned = {
     model: settings.model ?? info?.model ?? '',
     budget,
+    trial: isSizeUnknown ? trialOf(fit, info) : undefined,
     isTransparent: isTransparent(settings.policy ?? info?.settings.policy),
   };
   // A budget that the entry drops falls back on the fit, also at a write outside the gateway.

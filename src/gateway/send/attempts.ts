@@ -8,8 +8,8 @@ import type { JsonObject } from '../../base/json.ts';
 import { pause, within } from '../../base/pause.ts';
 import { splitMessages } from '../../ingest/index.ts';
 import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
-import type { Refusal, SizeKey, TooLong } from '../../models/index.ts';
-import { budgetWithin, sizeKeyOf } from '../plan/budgets.ts';
+import type { CallOutcome, Refusal, SizeKey, TooLong } from '../../models/index.ts';
+import { budgetWithin, hasFit, sizeKeyOf, type TrialFit } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import type { PromptFacts, Recipe } from '../end/receipt.ts';
 import { Omissions } from '../omit/omissions.ts';
@@ -153,11 +153,13 @@ export class Attempts {
   }
 
   /**
-   * Adjusts the context's budget to the model size that this turn has revealed. Call it after the
-   * answer is stored. Never rejects.
+   * Adjusts the context's budget to the model size that this turn has revealed, or takes back the
+   * trial fit of a failed call. Call it after the answer is stored. Never rejects.
    */
-  async refit(): Promise<void> {
-    if (this.#isFitDue) await within(REFIT_WAIT_MS, this.#refit().catch(this.#warn), undefined);
+  async refit({ status }: CallOutcome): Promise<void> {
+    const failed = status === 'failed' ? this.#turn.trial : undefined;
+    if (!this.#isFitDue && failed === undefined) return;
+    await within(REFIT_WAIT_MS, this.#refit(failed).catch(this.#warn), undefined);
   }
 
   #learn(read: number): boolean {
@@ -226,12 +228,16 @@ export class Attempts {
     return isTruncated(read, counted, this.#leastTokens) ? this.#leastTokens() : null;
   }
 
-  async #refit(): Promise<void> {
+  async #refit(failed: TrialFit | undefined): Promise<void> {
     const { store, upstream } = this.#parts;
     const info = await this.#turn.conversation.info();
     if (info === null) return;
     const cause = { wasRefused: true, isOfModel: this.prompt.isTooLong || this.#wasTruncated };
-    const fit = (await settingsFor(this.#call, info, upstream.sizes, cause)).change?.fit;
+    const learnt = this.#isFitDue
+      ? (await settingsFor(this.#call, info, upstream.sizes, cause)).change?.fit
+      : undefined;
+    // A fit that another call has stored since must stay.
+    const fit = learnt ?? (failed && hasFit(info, failed.fit) ? failed.fallback : undefined);
     if (fit !== undefined) await store.putPlanned(this.#turn.conversation.context, { fit });
   }
 

@@ -35,6 +35,23 @@ test('a turn is two commands, and its record is stored before its end', async ()
   }
 });
 
+test('a model of unknown size lifts the budget only if it answers', async () => {
+  const mistype = async (id: string) => {
+    model.next.push((seen) => json(seen, { error: { message: 'No such model' } }, 404));
+    assert.equal((await post(id, ask('Q2', { model: 'gtp-4o' }))).status, 404);
+    return get(id);
+  };
+  await post('typo', ask('Q'));
+  const { token_budget, model_fit } = await get('typo');
+  assert.partialDeepStrictEqual(await mistype('typo'), { token_budget, model_fit });
+  assert.equal((await mistype('first-typo'))['token_budget'], 8000);
+  for (const id of ['typo', 'first-typo']) {
+    await post(id, ask('Q3', { model: 'gtp-4o' }));
+    assert.ok(Number((await get(id))['token_budget']) > 9_000_000);
+    assert.ok(Number((await mistype(id))['token_budget']) > 9_000_000);
+  }
+});
+
 test('a refusal is recorded with its code and without its text, and is in no sum', async () => {
   model.next.push((seen) =>
     json(seen, { error: { message: 'Private', code: 'rate_limit_exceeded' } }, 429),

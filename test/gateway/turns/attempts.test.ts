@@ -5,6 +5,7 @@ import { ApiError } from '../../../src/base/errors.ts';
 import { OmissionMemory } from '../../../src/gateway/omit/remembered-refusals.ts';
 import { Attempts } from '../../../src/gateway/send/attempts.ts';
 import { chatCompletions } from '../../../src/gateway/protocols/chat-completions.ts';
+import { completed } from '../../../src/models/index.ts';
 import { ModelSizes } from '../../../src/models/model-sizes.ts';
 import { readRefusal } from '../../../src/models/refusal.ts';
 import { SUMMARY_PREFIX } from '../../../src/reads/index.ts';
@@ -239,7 +240,7 @@ test('a store that fails leaves the program its refusal or its answer', async ()
   assert.equal(await refuse(TOO_LONG), false);
   assert.deepEqual(attempts.learn(4100), { wasTruncated: false });
   conversation.info = () => Promise.reject(new TypeError('a fault'));
-  await attempts.refit();
+  await attempts.refit(completed({}));
 });
 
 test('a dropped request is not cut, and still shows a truncation', async () => {
