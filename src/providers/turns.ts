@@ -19,11 +19,11 @@ import { speakerNamed, type Speaker } from '../messages/roles.ts';
 import { NO_ID } from '../messages/tool-parts.ts';
 import { PartRole, RoleKind, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Content, LaterResult, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Content, LaterResult, Origin, ProviderFormat, ReasoningContent, Source, SystemChange, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../messages/dialects.ts';
 import { ownPartsOf } from './formats/own-blocks.ts';
-import { isForOneTurn } from './formats/system-changes.ts';
+import { isForOneTurn, isToolChange } from './formats/system-changes.ts';
 import { CallIds } from './ids.ts';
 import { objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
@@ -162,19 +162,28 @@ export class TurnBuilder {
     const isNewAnswer = speaker === 'assistant' && !this.ownsLast;
     if (isNewAnswer && this.serving.size > 0) this.abandonUnless(parts.filter(({ index }) => shown?.has(index) !== false));
     const metadata = speaker === 'system' && !isLegacy && !message.isSpelt ? metadataOf(row) : null;
-    const change = metadata === null || this.dialect.hasTemplate === true ? null : (this.format.changeIn?.(parts, metadata) ?? null);
-    if (change !== null) this.begin({ role: 'system', texts: [], isDeveloper: false, isNote: true, change });
-    for (const part of change === null ? parts : []) {
+    const { change, rest } = this.splitChange(parts, metadata);
+    for (const part of rest) {
       if (shown?.has(part.index) === false) this.skipPart(part);
       else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
-    if (metadata !== null && change === null && isForOneTurn(rawPartsOf(row), metadata)) this.expireTouched();
+    if (change !== null) this.begin({ role: 'system', texts: [], isDeveloper: false, isNote: true, change });
+    else if (metadata !== null && isForOneTurn(rawPartsOf(row), metadata)) this.expireTouched();
     if (this.dialect.keepsSpelling === true) this.addSource(message, element);
     if (hasSteps) this.isPlain = false;
     if (this.isPlain && seq > 0 && row.roleKind === RoleKind.user && !isSameAppend) this.markQuestion(seq);
     // Versions of earlier releases stay as they were shown. Their files leave with the next message.
     if (!isLegacy) this.fitFiles();
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
+  }
+
+  /** A system message's change of tools or settings, and the parts outside it. The text of an opening message is the system prompt. */
+  private splitChange(parts: readonly MessagePart[], metadata: JsonObject | null): { change: SystemChange | null; rest: readonly MessagePart[] } {
+    if (metadata === null || this.dialect.hasTemplate === true) return { change: null, rest: parts };
+    const isPrompt = !this.opening.isNote && !isForOneTurn(parts.map(({ value }) => value), metadata);
+    const change = this.format.changeIn?.(isPrompt ? parts.filter(isToolChange) : parts, metadata) ?? null;
+    if (change === null) return { change, rest: parts };
+    return { change, rest: isPrompt ? parts.filter((part) => !isToolChange(part)) : [] };
   }
 
   private expireTouched(): void {

@@ -45,7 +45,9 @@ export const aiSdk: ProviderFormat = {
     const names = Object.values(asObject(providerOptions)).flatMap((ofProvider) => Object.keys(asObject(ofProvider)));
     if (names.every((name) => CACHE_MARKS.has(name))) return null;
     const content = parts.flatMap(textsOfPart).join('\n\n');
-    return { json: JSON.stringify({ role: 'system', content, providerOptions }), isEmpty: content === '' && !names.includes('toolChanges') };
+    // Claude refuses a cache mark on an empty text.
+    const settings = withMembers(JSON.stringify(providerOptions), (_provider, fields) => (content === '' && fields.startsWith('{') ? withMembers(fields, (name, value) => (CACHE_MARKS.has(name) ? null : value)) : fields));
+    return { json: `{"role":"system","content":${quote(content)}${options(settings)}}`, isEmpty: content === '' && !names.includes('toolChanges') };
   },
   ownBlocksOf: ({ kind, value }) => {
     const output = kind === 'tool-result' || value['isModelOutput'] === true ? objectOf(value, 'output') : null;

@@ -111,6 +111,29 @@ describe('a system message that changes tools or settings', () => {
     assert.equal(rolesOf(messages), 'system user');
   });
 
+  it('leaves its text in the system prompt if it opens the conversation', () => {
+    const cached = { cacheControl: { type: 'ephemeral' } };
+    for (const [provider, fields, system, change] of [
+      ['anthropic', { output_config: { effort: 'low' } }, [text('Rules.')], { content: [] }],
+      ['ai-sdk', { providerOptions: { openai: { foo: 1 } } }, 'Rules.', { content: '' }],
+      [
+        'ai-sdk',
+        { providerOptions: { anthropic: { effort: 'low', ...cached } } },
+        'Rules.',
+        { content: '', providerOptions: { anthropic: { effort: 'low' } } },
+      ],
+    ] as const) {
+      const prompt = { role: 'system', content: 'Rules.', ...fields };
+      const store = appended([prompt, user('Hi')], { tokenBudget: 2000 });
+      for (let i = 0; i < 6; i++) {
+        const request = store.request(provider);
+        assert.deepEqual(request.system, system);
+        assert.deepEqual(request.messages[0], { ...prompt, ...change });
+        add(store, assistant('x'.repeat(900)), user('More.'));
+      }
+    }
+  });
+
   it('is told apart from a system prompt with a cache mark', () => {
     const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral' } } };
     const store = appended([{ role: 'system', content: 'Rules.', providerOptions }, user('Hi')]);
