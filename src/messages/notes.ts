@@ -1,6 +1,7 @@
 /** Fixed texts that a model gets in the place of messages. Signed thinking depends on them. */
 export const NOTES = {
   opening: '[The conversation shown begins with the assistant.]',
+  change: '[A system message follows.]',
   filler: '[No answer was recorded.]',
   gap: '[Messages are left out here.]',
   orphan: '[tool result without its call]',

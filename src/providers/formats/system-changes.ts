@@ -4,9 +4,10 @@
  * model that accepts it.
  */
 import { asObject } from '../../base/json.ts';
+import { NOTES } from '../../messages/notes.ts';
 import { isPydanticPart } from '../../messages/part-types.ts';
 import { readContent } from '../content.ts';
-import { OPENING, isClientCall, textContent } from '../conversation.ts';
+import { isClientCall, textContent } from '../conversation.ts';
 import type { SystemChange, Turn } from '../conversation.ts';
 import type { JsonObject, StoredPart } from '../json.ts';
 import { SPELLING } from '../spelling/outline.ts';
@@ -53,7 +54,7 @@ export function withChangesPlaced(turns: readonly Turn[]): readonly Turn[] {
   let followsUser = false;
   const place = (): void => {
     if (waiting.length > 0 && !followsUser)
-      placed.push({ role: 'user', content: [textContent(OPENING)] });
+      placed.push({ role: 'user', content: [textContent(NOTES.change)] });
     for (const turn of waiting.splice(0)) placed.push(turn);
   };
   for (const turn of turns) {

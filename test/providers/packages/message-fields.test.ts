@@ -94,6 +94,12 @@ describe('a system message that changes tools or settings', () => {
     }
   });
 
+  it('follows a neutral note if the user has not spoken since the answer', () => {
+    const change = { role: 'system', content: [{ type: 'tool_removal', tool }] };
+    const { messages } = appended([user('Hi'), assistant('Hello'), change]).request('anthropic');
+    assert.deepEqual(messages[2], { role: 'user', content: [text('[A system message follows.]')] });
+  });
+
   it('leaves a request with cache marks valid', () => {
     const effort = ['anthropic', { output_config: { effort: 'low' } }] as const;
     for (const [provider, fields] of [...CHANGES, effort]) {
