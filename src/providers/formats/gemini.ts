@@ -71,8 +71,16 @@ function render(turns: readonly Turn[], sent: Sent): Rendering {
     if (role === 'model' && last?.role === role) for (const part of parts) last.parts.push(part);
     else contents.push({ role, parts: [...parts] });
   };
+  // One response for each call, and nothing beside them.
+  const respond = (calls: readonly Call[]): void => {
+    push('user', calls.map(responsePart));
+    push('user', calls.flatMap(filesOf).map(userPart));
+  };
   for (const turn of turns) {
-    if (turn.role === 'user') push('user', turn.content.map(userPart));
+    if (turn.role === 'user') {
+      respond(turn.content.flatMap((item) => continuedCall(item) ?? []));
+      push('user', turn.content.filter((item) => continuedCall(item) === null).map(userPart));
+    }
     if (turn.role !== 'assistant') continue;
     const items = sentItems(turn, gemini);
     const calls = items.filter(isClientCall);
@@ -80,14 +88,17 @@ function render(turns: readonly Turn[], sent: Sent): Rendering {
       'model',
       items.map((item) => modelPart(item, item === calls[0])),
     );
-    // One response for each call, and nothing beside them.
-    push('user', calls.map(responsePart));
-    push('user', calls.flatMap(filesOf).map(userPart));
+    respond(calls);
   }
   return {
     system: system.length === 0 ? null : `{"parts":[${system.map(textPart).join()}]}`,
     messages: contents.map(({ role, parts }) => `{"role":"${role}","parts":[${parts.join()}]}`),
   };
+}
+
+/** The call of a result that follows a response with `willContinue`. */
+function continuedCall(item: Content): Call | null {
+  return item.type === 'text' && item.later?.after === 'continued' ? item.later.call : null;
 }
 
 function userPart(item: Content): string {

@@ -222,4 +222,13 @@ describe('further open calls and directives', () => {
     for (const provider of PROVIDERS)
       assert.match(JSON.stringify(sent(provider, store)), /ONE.*WAIT.*TWO/, provider);
   });
+
+  it('Gemini gets its later responses as responses, apart from any text', () => {
+    const [second, last] = [response('TWO', true), response('THREE', false)];
+    const question = { role: 'user', parts: [{ text: 'Well?' }] };
+    const store = appended([user('Hi'), call, response('ONE', true), assistant('WAIT'), second]);
+    assert.deepEqual(sent('gemini', store).at(-1), second);
+    add(store, assistant('WAIT'), { role: 'user', parts: [...last.parts, ...question.parts] });
+    assert.deepEqual(sent('gemini', store).slice(-2), [last, question]);
+  });
 });

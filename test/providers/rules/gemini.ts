@@ -29,6 +29,7 @@ export function assertGemini({ system, messages }: Request): void {
   }
   let calls: readonly Fields[] = [];
   let before = '';
+  const continuing = new Set<string>();
   for (const content of messages) {
     assertShape(content, CONTENT);
     const role = matching(content['role'], /^(user|model)$/, 'role');
@@ -36,7 +37,17 @@ export function assertGemini({ system, messages }: Request): void {
     parts.forEach(assertPart);
     // Reported: "function call turn comes immediately after a user turn or after a function response turn".
     check(role === 'user' || before === 'user', 'the model follows the user', content);
-    assertResponses(calls, role === 'user' ? parts : []);
+    const responses = parts.flatMap(({ functionResponse: given }) =>
+      isSet(given) ? [fields(given, 'functionResponse')] : [],
+    );
+    // FunctionResponse.willContinue: more responses to the call follow.
+    const isLater =
+      calls.length === 0 &&
+      responses.length === parts.length &&
+      responses.every((response) => continuing.has(headOf(response)));
+    if (!isLater) assertResponses(calls, role === 'user' ? parts : []);
+    for (const response of responses)
+      if (response['willContinue'] === true) continuing.add(headOf(response));
     calls = parts.filter((part) => isSet(part['functionCall']));
     check(calls.length === 0 || role === 'model', "calls are the model's", content);
     check(
@@ -49,6 +60,10 @@ export function assertGemini({ system, messages }: Request): void {
     before = role;
   }
   assertResponses(calls, []);
+}
+
+function headOf({ id, name }: Fields): string {
+  return JSON.stringify([id, name]);
 }
 
 function assertPart(part: Fields): void {
