@@ -36,6 +36,8 @@ interface Input {
   readonly lastSeq: number;
   readonly leadingSeq: number;
   readonly keepsTasks?: boolean;
+  /** Counted tokens of unanswered messages, beyond which those of earlier writes may leave. */
+  readonly unansweredMax?: number;
 }
 
 /** The header of a context to which a command adds these messages. */
@@ -79,17 +81,22 @@ export function findKept(source: RowSource, input: Input): number[] {
 }
 
 /**
- * The messages of the newest write that follow the last answer. Outside the gateway only its
- * results count, because such a write need not be a request to a model.
+ * The messages that follow the last answer. An answer that was written with the message before it
+ * is a prefill. Outside the gateway only the results of the newest write count, because a write
+ * need not be a request to a model.
  */
 function findUnanswered(source: RowSource, seqs: readonly number[], input: Input) {
-  const { keepsTasks, leadingSeq } = input;
+  const { keepsTasks, leadingSeq, unansweredMax = Infinity } = input;
   const found: number[] = [];
   let writtenMs: number | undefined;
   let isPrefill = true;
+  let tokens = 0;
   for (const seq of seqs.slice(-KEPT_MAX).toReversed()) {
     const row = source.peek(seq);
-    if (row === null || row.writtenMs !== (writtenMs ??= row.writtenMs)) break;
+    if (row === null) break;
+    const isOfEarlierWrite = row.writtenMs !== (writtenMs ??= row.writtenMs);
+    tokens += row.tokens;
+    if (isOfEarlierWrite && (isPrefill || keepsTasks !== true || tokens > unansweredMax)) break;
     if (isAnswer(row) && !isPrefill) break;
     if (isAnswer(row)) continue;
     isPrefill = false;

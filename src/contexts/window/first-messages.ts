@@ -15,6 +15,7 @@ import { listIn, parseOr } from '../../base/json.ts';
 import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
+import type { ContextConfig } from '../records/context-record.ts';
 import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { findEarlierDirectives, findKept } from './find-kept.ts';
@@ -60,6 +61,10 @@ export interface FirstMessagesInput extends TaskRules {
   /** In the provider's tokens. */
   readonly budget: number;
   readonly cost: Cost;
+  /** Of a cut. */
+  readonly config?: Pick<ContextConfig, 'fit'>;
+  /** A read asks for less than the context's budget, as after a model's refusal. */
+  readonly isNarrowed?: boolean;
 }
 
 /**
@@ -69,8 +74,15 @@ export interface FirstMessagesInput extends TaskRules {
 export function findPinned(source: RowSource, input: FirstMessagesInput): FirstMessages {
   const { keepsTasks = false, hasKept = false } = input;
   const first = keepsTasks ? findWithTasks(source, input) : findFirstMessages(source, input);
-  if (hasKept) return { ...first, kept: findKept(source, input) };
+  if (hasKept)
+    return { ...first, kept: findKept(source, { ...input, unansweredMax: unansweredMax(input) }) };
   return keepsTasks ? { ...first, directives: findEarlierDirectives(source, input) } : first;
+}
+
+/** A stored message that the model cannot take must be able to leave, or it would end the chat. */
+function unansweredMax({ config, isNarrowed, budget, cost }: FirstMessagesInput): number {
+  const modelBudget = config?.fit?.size ? config.fit.budget : Infinity;
+  return ((isNarrowed === true ? budget : modelBudget) * CALIBRATION_ONE) / cost.calibration;
 }
 
 function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessages {

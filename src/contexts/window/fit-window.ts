@@ -103,7 +103,7 @@ export function fitUnits(rows: Rows, context: string, view: WindowView, query: F
   const pin = settings.policy.pin || window.tokens <= budget;
   const source = new RowSource(rows, context, { bytesMax: ANSWER_BYTES_MAX, version: view.version });
   const isOver = window.tokens > target;
-  const rules = { keepsTasks: view.keepsTasks === true && isOver, hasKept: view.hasKept === true && isOver };
+  const rules = { keepsTasks: view.keepsTasks === true && isOver, hasKept: view.hasKept === true && isOver, isNarrowed: budget < settings.tokenBudget };
   const first = findPinned(source, { ...view, ...rules, policy: settings.policy, budget: query.firstBudget ?? budget, cost: settings });
   const units = readWithin({ source, window, lastSeq, leadingSeq, pin, first: hasFloor ? first : NO_FIRST_MESSAGES, hasFloor, tokensMax });
   units.dropTo({ tokens: target, count: Number.MAX_SAFE_INTEGER }, { tokens: tokensMax, count: Number.MAX_SAFE_INTEGER });

@@ -1,6 +1,7 @@
 /** Tools that run in the background, and the check that a prompt has the request's newest messages. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { clock } from '../../http/tables.ts';
 import { json, say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import {
@@ -131,6 +132,65 @@ test('all messages after the last answer reach the model, whatever the budget', 
     await call(`${url}/v1/${base}/many/chat/completions`, 'POST', body, BUDGET);
     assert.deepEqual(got()['messages'].slice(-asked.length), asked);
   }
+});
+
+/** A call one second after the previous write. */
+async function askLater(context: string, messages: readonly Json[]): Promise<number> {
+  clock.now += 1000;
+  const path = `${url}/v1/contexts/${context}/chat/completions`;
+  return (await call(path, 'POST', { model: 'gpt-4o', messages }, BUDGET)).status;
+}
+
+const GREETING = [
+  { role: 'user', content: 'Hi' },
+  { role: 'assistant', content: 'Yes?' },
+];
+
+test('the model gets the messages of calls that failed', async () => {
+  const texts = [`A ${PAGE.repeat(5)}`, `B ${PAGE.repeat(2)}`, 'Hello?'];
+  const asked = texts.map((content) => ({ role: 'user', content }));
+  model.next.push((seen) => say(seen, 'Yes?'));
+  await askLater('failed', GREETING.slice(0, 1));
+  model.next.push(({ out }) => void out.writeHead(503).end());
+  assert.equal(await askLater('failed', [...GREETING, ...asked.slice(0, 1)]), 503);
+  for (const count of [2, 3]) {
+    model.next.push((seen) => say(seen, 'Done'));
+    assert.equal(await askLater('failed', [...GREETING, ...asked.slice(0, count)]), 200);
+  }
+  assert.deepEqual(got()['messages'].slice(-asked.length), asked);
+});
+
+test('the model gets the messages that a backend has appended one by one', async () => {
+  const asked = Array.from({ length: 7 }, (_, i) => ({ role: 'user', content: `${i} ${PAGE}.` }));
+  model.next.push((seen) => say(seen, 'Yes?'));
+  await askLater('appended', GREETING.slice(0, 1));
+  for (const message of asked.slice(0, -1)) {
+    clock.now += 1000;
+    await call(`${url}/v1/contexts/appended/messages`, 'POST', { message });
+  }
+  model.next.push((seen) => {
+    clock.now += 1000;
+    return say(seen, 'Done');
+  });
+  assert.equal(await askLater('appended', [...GREETING, ...asked]), 200);
+  assert.deepEqual(got()['messages'].slice(-asked.length), asked);
+  const { messages } = await get('appended/context?budget_tokens=1000');
+  assert.doesNotMatch(JSON.stringify(messages), /5 word/, 'answered messages may leave');
+});
+
+test('a stored message that is too long for the model does not end the chat', async () => {
+  const send = (content: string) => {
+    clock.now += 1000;
+    const messages = [{ role: 'user', content }];
+    return create('/v1/contexts/too-long', { messages }, () => [text('Done')], { charsMax: 6000 });
+  };
+  await send('Hi');
+  clock.now += 1000;
+  const message = { role: 'user', content: PAGE.repeat(8) };
+  await call(`${url}/v1/contexts/too-long/messages`, 'POST', { message });
+  await send('Sorry.');
+  assert.match(JSON.stringify(got()['messages'].at(-1)), /Sorry/);
+  await send('Thanks.');
 });
 
 test('earlier tasks leave if only that makes the newest step fit the model', async () => {
