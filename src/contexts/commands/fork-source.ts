@@ -19,7 +19,7 @@ import type { Rows } from '../records/tables.ts';
 import type { WindowRead } from '../window/fit-window.ts';
 import { RowSource } from '../window/window-items.ts';
 import { Cuts, hadVersion, versionOfSeq, windowNow } from '../records/window-history.ts';
-import { EMPTY_WINDOW, summaryPlace, withReduced, withShrink, withSummary, withWholeParts } from '../records/window-state.ts';
+import { EMPTY_WINDOW, summaryPlace, withReduced, withShrink, withSpared, withSummary, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
 /** Rows in one command: it ends before the message that would exceed it, but holds at least one. */
@@ -199,7 +199,10 @@ function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): W
     pinned: window.pinned.map(first),
     ...(window.firstMessagesEnd !== undefined && { firstMessagesEnd: first(window.firstMessagesEnd) }),
     excluded,
-    stripped: window.stripped.map((run) => ({ ...run, before: first(run.before), through: rankOf(current, run.through) })),
+    stripped: window.stripped.map((run) => {
+      const spared = run.spared?.filter((seq) => holds(current, seq)).map(first);
+      return withSpared({ ...run, before: first(run.before), through: rankOf(current, run.through) }, spared);
+    }),
     stableSinceVersion: firstSeq > 1 || hasReplacement ? firstSeq : 0,
   };
 }

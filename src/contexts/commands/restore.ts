@@ -175,9 +175,10 @@ function withRows(before: Restoring, rows: Step['rows'], format: number): Restor
   return next;
 }
 
-/** Older replicas cannot decode a run with `allTools`, and refuse the step. */
+/** Older replicas cannot decode a run with `allTools` or `spared`, and refuse the step. */
 function hasKnownRuns(window: ContextHeader['window'] | undefined, format: number): boolean {
-  const hasNewRun = window?.stripped.some(({ allTools }) => allTools !== undefined) === true;
+  const hasNewRun =
+    window?.stripped.some((run) => (run.allTools ?? run.spared) !== undefined) === true;
   return !hasNewRun || hasRule(format, 'skipAllTools');
 }
 

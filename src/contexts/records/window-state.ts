@@ -18,9 +18,23 @@ const BY_KINDS = record({
   through: UINT,
   kinds: list(STRING),
 });
-/** `allTools`: and without any call or result, whatever its kind. Needs CHOICE_FORMAT. */
-const STRIPPED = withOptional(BY_KINDS, 'allTools', BOOL);
+/**
+ * `allTools`: and without any call or result, whatever its kind. `spared`: seqs that the run leaves whole, because cuts had to
+ * keep them when it ran. Both need CHOICE_FORMAT.
+ */
+const STRIPPED = withOptional(withOptional(BY_KINDS, 'allTools', BOOL), 'spared', ASCENDING, 1);
 export interface Stripped extends ValueOf<typeof STRIPPED> {}
+
+/** Whether the run applies to the message at `place`. */
+export function reaches({ before, spared }: Stripped, place: Place): boolean {
+  return place < before && (spared === undefined || !includes(spared, place));
+}
+
+/** The run with other seqs spared. */
+export function withSpared({ spared: _, ...run }: Stripped, seqs: readonly number[] = []): Stripped {
+  const spared = seqs.filter((seq) => seq < run.before);
+  return spared.length === 0 ? run : { ...run, spared };
+}
 
 /** Tool results that are shown shorter (shrink-results.ts). */
 const SHRINK = record({

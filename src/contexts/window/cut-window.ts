@@ -167,9 +167,7 @@ export function cutWindow(input: CutInput): CutWindow {
 function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks, hasKept, skipsAllTools }: CutInput, window: WindowState, units: UnitSet): WindowState {
   const { items } = units;
   const { skipKinds, savings } = config.policy;
-  const turnStart = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
-  // A run has no exceptions, so it ends before the first call that must stay.
-  const before = Math.min(turnStart, units.firstKeptCall);
+  const before = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
   let next = window;
   let kinds = skipKinds;
   if (savings?.mask === true) {
@@ -179,7 +177,7 @@ function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks, hasKept, ski
   }
   if (keepsTasks === true || hasKept === true) kinds = [SPARES_DIRECTIVES, ...kinds];
   const tools = skipsAllTools === true && kinds.includes('tool') && { allTools: true };
-  next = { ...next, stripped: addRun({ before, through: lastSeq, kinds, ...tools }, window.stripped, items, leadingSeq) };
+  next = { ...next, stripped: addRun({ before, through: lastSeq, kinds, ...tools, spared: units.spared }, window.stripped, items, leadingSeq) };
   if (next.shrink !== undefined || next.reduced !== undefined) show(items, next, leadingSeq);
   return next;
 }

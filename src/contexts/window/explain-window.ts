@@ -15,7 +15,7 @@ import type { Rows } from '../records/tables.ts';
 import { Cuts } from '../records/window-history.ts';
 import type { CutKind, CutRecord, WindowView } from '../records/window-history.ts';
 import type { ShrunkResult, WindowItem } from './window-items.ts';
-import { inWindow, logRanges } from '../records/window-state.ts';
+import { inWindow, logRanges, reaches } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
 export interface ExplainQuery extends ProjectionQuery {
@@ -259,9 +259,9 @@ class PastCuts {
 
   /** The version at which skip_parts first reached a message or a call that it answers; its own version if it came later. */
   strippedAt(seq: number, row: MessageRow, last = this.#last): number {
-    const from = Math.min(seq, ...rowLinks(row).flatMap(({ target }) => (target > 0 ? [target] : [])));
+    const seqs = [seq, ...rowLinks(row).flatMap(({ target }) => (target > 0 ? [target] : []))];
     const refill = this.#refills.findLast((at) => at <= last) ?? 0;
-    const number = this.#cuts.first((_, at) => at >= refill && this.#after(at).stripped.some((run) => run.before > from), last);
+    const number = this.#cuts.first((_, at) => at >= refill && this.#after(at).stripped.some((run) => seqs.some((each) => reaches(run, each))), last);
     return Math.max(row.version, number > last ? 0 : (this.#cuts.at(number)?.version ?? 0));
   }
 

@@ -15,7 +15,7 @@ import {
 } from '../records/message.ts';
 import { untagged } from '../records/part-tags.ts';
 import { callPartOf } from '../records/tool-calls.ts';
-import type { Stripped } from '../records/window-state.ts';
+import { reaches, type Stripped } from '../records/window-state.ts';
 import { isEarlierDirectiveKind } from './earlier-directives.ts';
 import type { WindowItem } from './window-items.ts';
 
@@ -29,8 +29,8 @@ type Part = Pick<PartInfo, 'kind' | 'role'>;
 
 /** Whether the run matches this part of the message at `place`. */
 export function matches(run: Stripped, place: Place, { kind, role }: Part): boolean {
-  const { before, kinds, allTools } = run;
-  if (place >= before) return false;
+  const { kinds, allTools } = run;
+  if (!reaches(run, place)) return false;
   if (allTools === true && (role !== PartRole.none || SERVED_CALLS.has(untagged(kind))))
     return true;
   // Only runs of today's command format have `allTools`.

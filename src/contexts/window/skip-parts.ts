@@ -6,6 +6,7 @@ import { matches, Pairs } from './pairs.ts';
 import { shrinkItems } from './shrink-results.ts';
 import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
+import { reaches, withSpared } from '../records/window-state.ts';
 import type { Stripped, WindowState } from '../records/window-state.ts';
 
 /** Most runs that are kept apart, and most kinds of a run that stands for several. */
@@ -105,7 +106,7 @@ export function addRun(run: Stripped, runs: readonly Stripped[], items: readonly
   const isSame = last !== undefined && last.allTools === run.allTools && last.kinds.length === run.kinds.length && last.kinds.every((kind, i) => kind === run.kinds[i]);
   // Within one turn the first run stands: a late result cannot bring its call back.
   if (isSame && before === last.before) return runs;
-  const next = { ...run, before };
+  const next = withSpared({ ...run, before }, run.spared);
   const shown = items.map((item) => item.kept);
   const choices = [...(isSame ? [[...runs.slice(0, -1), next]] : []), ...merged([...runs, next])];
   let chosen = runs;
@@ -123,13 +124,15 @@ function showsMore({ kept }: WindowItem, shown: readonly number[] | null): boole
 }
 
 /**
- * The runs as they are or, if too many, with the two oldest as one: first with the `through` of the second run, then with that
- * of the first, which takes out more and shows nothing again.
+ * The runs as they are or, if too many, with the two oldest as one: first with the `through` and the spared seqs of the second
+ * run, then with the `through` of the first and only the seqs that both leave whole, which takes out more and shows nothing again.
  */
 function merged(runs: readonly Stripped[]): (readonly Stripped[])[] {
   const [first, second] = runs;
   if (runs.length <= RUNS_MAX || first === undefined || second === undefined) return [runs];
   const kinds = [...new Set([...second.kinds, ...first.kinds])].slice(0, RUN_KINDS_MAX);
   const tools = (first.allTools ?? second.allTools) === true && { allTools: true };
-  return [second, first].map(({ through }) => [{ before: second.before, through, kinds, ...tools }, ...runs.slice(2)]);
+  const both = { before: second.before, through: second.through, kinds, ...tools };
+  const sparedByBoth = second.spared?.filter((seq) => !reaches(first, seq));
+  return [withSpared(both, second.spared), withSpared({ ...both, through: first.through }, sparedByBoth)].map((run) => [run, ...runs.slice(2)]);
 }

@@ -73,8 +73,10 @@ export class UnitSet {
   #tasks: TaskQueue | null = null;
   /** For a unit with the newest results of running calls, the units of those calls. */
   readonly #callers = new Map<number, number[]>();
-  /** Place of the first message with calls among those of find-kept.ts; else infinite. */
-  firstKeptCall = Number.POSITIVE_INFINITY;
+  /**
+   * The shown log messages among those of find-kept.ts, and the results of their calls. Ascending.
+   */
+  readonly spared: number[] = [];
 
   /**
    * `pinnedThrough`: units that begin with a replacement message or a seq up to this are pinned; -1
@@ -168,9 +170,10 @@ export class UnitSet {
     const unitAt = new Map(this.items.map(({ place, unit }) => [place, unit]));
     const newestResults = new Map<string, { caller: number; unit: number }>();
     const kept = new Set<number>();
-    for (const { place, unit, links, row } of this.items) {
+    for (const { place, unit, links, hidden } of this.items) {
       if (places.has(place)) kept.add(unit);
-      if (places.has(place) && row.calls) this.firstKeptCall = Math.min(this.firstKeptCall, place);
+      const isSpared = places.has(place) || links.some(({ target }) => places.has(target));
+      if (isSpared && place > 0 && !hidden) this.spared.push(place);
       for (const { target, targetPart } of links) {
         const caller = unitAt.get(target);
         if (caller !== undefined) newestResults.set(`${target} ${targetPart}`, { caller, unit });
