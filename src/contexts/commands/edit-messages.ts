@@ -341,7 +341,8 @@ function rewoundWindow(target: Target, after: Rows, { toSeq, since }: { readonly
   const source = new RowSource(after, context);
   const isBounded = hasRule(format, 'boundedRewinds');
   const suspects = isBounded ? new Set(edited.values().filter((seq) => answersOutside(source, next, seq))) : edited;
-  const torn = suspects.size === 0 ? [] : tornPlaces(source, next, header.lastSeq, suspects);
+  // With `keptSince`, a result stays without its call.
+  const torn = suspects.size === 0 || header.keptSince !== undefined ? [] : tornPlaces(source, next, header.lastSeq, suspects);
   next = withoutSeqs(next, torn);
   // Within an append, sums do not tell yet what skip_parts takes out. Such a window is short.
   // Nor does an erased message tell what it counted while it was shortened.

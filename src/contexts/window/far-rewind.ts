@@ -38,7 +38,14 @@ export function windowFromRows(target: Target, { window, since, late }: Rewind):
     if (row.edit !== undefined && row.edit.version >= since && row.edit.stampMs > 0)
       changed.add(place);
   }
-  const kept = withoutTorn(withoutOrphans(items), current, changed);
+  const keepsLate = header.keptSince !== undefined;
+  const removals = new Removals(rows, context);
+  const isRemoved = (place: Place) => place > 0 && removals.versionOf(place) > 0;
+  // As in the present window, a removal takes results along only if the window has their call.
+  const isCut = (place: Place) =>
+    keepsLate && !inWindow(current, place) && !(inWindow(window, place) && isRemoved(place));
+  const answering = withoutOrphans(items, isCut);
+  const kept = keepsLate ? answering : withoutTorn(answering, current, changed);
   const staying = new Set(kept);
   const leaving = items.flatMap((item) => (staying.has(item) ? [] : item.place));
   const rest = withoutSeqs(current, leaving);
@@ -67,11 +74,18 @@ function currentPart({ rows, context, header }: Target, window: WindowState): Wi
   };
 }
 
-/** Leaves out the messages that have only results of calls that are gone. */
-function withoutOrphans(items: readonly WindowItem[]): readonly WindowItem[] {
+/**
+ * Leaves out the messages that have only results of calls that are gone. `isCut`: whether a call
+ * has only left the window, and its results stay.
+ */
+function withoutOrphans(items: readonly WindowItem[], isCut: (call: Place) => boolean) {
   const calls = new Map<Place, Set<string>>();
   for (const { place, row } of items) if (row.calls) calls.set(place, callsIn(row));
-  return without(items, ({ row }) => isOrphan(row, (place) => calls.get(place)));
+  return without(
+    items,
+    ({ row, links }) =>
+      !links.some(({ target }) => isCut(target)) && isOrphan(row, (place) => calls.get(place)),
+  );
 }
 
 /** Leaves out the whole unit of a changed message that answers a call outside the window. */

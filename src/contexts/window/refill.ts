@@ -158,7 +158,7 @@ export function refill(
     if (source.exhausted) break;
     const round = widened(
       { ...input, source: new RowSource(after, context) },
-      { base, plain, items },
+      { base, plain, items, removals },
     );
     cut = round.cut;
     if (isPending) return { cut, isPending };
@@ -215,26 +215,38 @@ function fill(input: CutInput, wide: WindowState): CutWindow {
   return { ...cutWindow({ ...input, window: holding(wide, seqs, lastSeq) }), hasDropped };
 }
 
+interface Round {
+  readonly base: WindowState;
+  readonly plain: WindowState;
+  readonly items: readonly WindowItem[];
+  readonly removals: Removals;
+}
+
 /** Runs the policy on `items`. `isFull`: older messages would not stay. */
 function widened(
   input: CutInput,
-  { base, plain, items }: { base: WindowState; plain: WindowState; items: readonly WindowItem[] },
+  { base, plain, items, removals }: Round,
 ): { cut: CutWindow | null; isFull: boolean } {
   const { window: grown, lastSeq, leadingSeq, version } = input;
   const calls = new Map(items.map(({ place, row }) => [place, callsIn(row)]));
-  // Units that cannot return: a tool result whose call was not read keeps its whole unit out.
+  const late = input.hasKept === true ? lateResults(items, removals) : new Set<Place>();
+  // Units that cannot return: any other result whose call was not read keeps its whole unit out.
   const torn = new Set<number>();
   for (const { place, row, links, unit } of items) {
     // A tool call among the leading system messages is left out too: its results may be older than
     // the messages that this round has read.
     const isTorn =
-      links.some(({ target }) => !calls.has(target)) || (row.calls && place <= leadingSeq);
+      (!late.has(place) && links.some(({ target }) => !calls.has(target))) ||
+      (row.calls && place <= leadingSeq);
     if (isTorn && !inWindow(grown, place)) torn.add(unit);
   }
   const whole = items.filter(
     (item) =>
       inWindow(grown, item.place) ||
-      !(torn.has(item.unit) || isOrphan(item.row, (place) => calls.get(place))),
+      !(
+        torn.has(item.unit) ||
+        (!late.has(item.place) && isOrphan(item.row, (place) => calls.get(place)))
+      ),
   );
   const seqs = rangesOf(whole.flatMap(({ place }) => (place > 0 ? [place] : [])));
   const cut = fill(input, holding(base, seqs, lastSeq));
@@ -251,6 +263,24 @@ function widened(
     cut: gains ? { ...cut, kind: 'refill', window } : null,
     isFull: cut.hasDropped === true && question !== 0,
   };
+}
+
+/**
+ * The results that return without their calls, which were not read and not removed. Results that
+ * only other results separate from such a call are not late: the round begins within their unit.
+ */
+function lateResults(items: readonly WindowItem[], removals: Removals): Set<Place> {
+  const read = new Set(items.map(({ place }) => place));
+  const late = new Set<Place>();
+  let newestOther = 0;
+  for (const { place, links } of items) {
+    const unread = links.flatMap(({ target }) => (read.has(target) ? [] : target));
+    const isCut = (call: Place) =>
+      call < 0 || (call < newestOther && removals.versionOf(call) === 0);
+    if (unread.length > 0 && unread.every(isCut)) late.add(place);
+    if (links.length === 0) newestOther = place;
+  }
+  return late;
 }
 
 /** The window with exactly these log messages. Its `tokens` and `count` are not recomputed. */
