@@ -13,12 +13,20 @@
 import { asObject, listIn, type JsonObject } from '../base/json.ts';
 import { directivesInForce, LOADING_TOOLS, type DirectiveMessage } from './directives.ts';
 import { partType } from './part-types.ts';
-import { classifyPart, PartRole } from './tool-parts.ts';
+import { classifyPart, PAIRING_FIELDS, PartRole } from './tool-parts.ts';
 
 /** Matches the JSON of every call, result or compaction that may have to stay. */
 export const STANDING_TOOL_PART = new RegExp(
   `"(?:async|running|willContinue|tool_changes|${LOADING_TOOLS.join('|')})"`,
 );
+
+/** The fields of a call, result or compaction that decide whether it stays. */
+export const DECIDING_FIELDS: readonly string[] = [
+  ...PAIRING_FIELDS,
+  ...'async status tool_kind tool_changes'.split(' '),
+  'providerOptions.anthropic.status',
+  'functionResponse.willContinue',
+];
 
 /** An asynchronous call of the Responses API. The model goes on without its output. */
 export function isAsyncCall(part: JsonObject): boolean {

@@ -98,6 +98,13 @@ const SUFFIX_RULES: readonly (readonly [end: string, rule: PairRule])[] = [
 /** Rule for any other type: a part of a chat tool message, which names its call. */
 const CHAT_RESULT: PairRule = result('tool_call_id', 'toolCallId');
 
+/** The fields by which `classifyPart` tells a call from a result, and finds its id. */
+export const PAIRING_FIELDS: readonly string[] = [
+  ...'type name part_kind tool_name state'.split(' '),
+  ...ANY_ID,
+  ...PAIR_RULES.values().flatMap(({ ids, requiredPath }) => ids.concat(requiredPath ?? [])),
+];
+
 // Apply reads the next three lists, so a change of them needs a new command format.
 /** Part types whose fields are in a member named like the type. */
 export const NESTING: ReadonlySet<string> = new Set(['function', 'custom', ...TOOL_MEMBERS]);

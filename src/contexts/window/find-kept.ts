@@ -8,7 +8,7 @@
 import { textOf } from '../../base/codec.ts';
 import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
 import { isDirectiveKind } from '../../messages/directives.ts';
-import { STANDING_TOOL_PART, standingMessages } from '../../messages/must-keep.ts';
+import { DECIDING_FIELDS, STANDING_TOOL_PART, standingMessages } from '../../messages/must-keep.ts';
 import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
@@ -26,10 +26,14 @@ import { untagged } from '../records/part-tags.ts';
 import { liveRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { earlierDirectives, isEarlierDirectiveKind } from './earlier-directives.ts';
 import { isOfModel } from './floor.ts';
+import { excerptOf, membersAt } from './part-excerpts.ts';
 import type { RowSource } from './window-items.ts';
 
 /** Limit of each list of kept messages, because the stored window lists each seq. */
 const KEPT_MAX = 512;
+/** A longer part is scanned at once: to filter it first would cost nearly as much again. */
+const FILTERED_BYTES_MAX = 64 * 1024;
+const DECIDING = membersAt(DECIDING_FIELDS);
 
 interface Input {
   readonly window: WindowState;
@@ -48,7 +52,7 @@ export function withKeptSince(
 ): ContextHeader {
   if (header.keptSince !== undefined || !hasRule(format, 'keptByCuts')) return header;
   const stands = (message: NewMessage) =>
-    mayStand(message) && standingMessages([[0, parseMessage(message)]]).length > 0;
+    mayStand(message) && standingMessages([[0, readDeciding(message)]]).length > 0;
   return messages.some(stands) ? { ...header, keptSince: header.version + 1 } : header;
 }
 
@@ -67,7 +71,7 @@ export function findKept(source: RowSource, input: Input): number[] {
       // A later part of an open call may end it.
       if (!mayStand(message) && !parts.some(({ callId }) => standingIds.has(callId))) continue;
       for (const { callId } of parts) if (callId !== '') standingIds.add(callId);
-      yield [seq, parseMessage(message)] as const;
+      yield [seq, readDeciding(message)] as const;
     }
   }
   const standing = standingMessages(candidates()).slice(-KEPT_MAX);
@@ -144,8 +148,22 @@ function isRead({ kind, role }: PartInfo): boolean {
 function mayStand({ roleKind, parts, partsText }: NewMessage): boolean {
   const mayPartStand = ({ kind, start, end }: PartInfo): boolean =>
     isDirectiveKind(untagged(kind)) ||
+    end - start > FILTERED_BYTES_MAX ||
     STANDING_TOOL_PART.test(textOf(partsText.subarray(start, end)));
   return roleKind === RoleKind.system || parts.filter(isRead).some(mayPartStand);
+}
+
+/** As `parseMessage`, but only directives are parsed whole. */
+function readDeciding({ roleKind, parts, partsText, metadataText }: NewMessage) {
+  const deciding = parts.filter((part) => isRead(part) || part.role === PartRole.both);
+  const read = ({ kind, start, end }: PartInfo): JsonObject => {
+    const part = partsText.subarray(start, end);
+    if (!isDirectiveKind(untagged(kind))) return excerptOf(part, DECIDING);
+    return asObject(parseOr(textOf(part), null));
+  };
+  if (roleKind !== RoleKind.system) return { role: 'assistant', parts: deciding.map(read) };
+  const metadata = asObject(parseOr(textOf(metadataText), null));
+  return { role: 'system', parts: deciding.map(read), metadata };
 }
 
 function parseMessage({ roleKind, partsText, metadataText }: NewMessage) {

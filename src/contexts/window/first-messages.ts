@@ -11,17 +11,18 @@
  * message's seq, so that the rules before it are not mistaken for a task once it has left.
  */
 import { textOf } from '../../base/codec.ts';
-import { listIn, parseOr } from '../../base/json.ts';
 import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import type { ContextConfig } from '../records/context-record.ts';
+import { rowParts } from '../records/message.ts';
 import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { findEarlierDirectives, findKept } from './find-kept.ts';
 import { isOfModel } from './floor.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { withoutGuessedOutputs } from './guessed-outputs.ts';
+import { textExcerptOf } from './part-excerpts.ts';
 import { AGENT_TASK_SHARE, loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
@@ -112,7 +113,7 @@ function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessa
     const candidates = hasTaskOrder ? later : withoutGuessedOutputs(later, { room, hasTools });
     return { ...pinned, tasks: newestTasks(candidates, limits) };
   }
-  const outputs = outputsAmong(later, { firstTask, hasTools });
+  const outputs = outputsAmong(source, later, { firstTask, hasTools });
   const candidates = later.filter(({ seq }) => !outputs.has(seq));
   const tasks = newestTasks(candidates, limits);
   const task = agentTask(later, outputs, firstTask);
@@ -164,13 +165,13 @@ function newestTasks(later: readonly UserMessage[], limits: TaskLimits): number[
 }
 
 function outputsAmong(
+  source: RowSource,
   later: readonly UserMessage[],
   { firstTask, hasTools }: { firstTask: UserMessage | undefined; hasTools: boolean },
 ): Set<number> {
   const read = (message: UserMessage) => {
     // The guess needs no text of a remark, and its results may be long.
-    const parts = message.isRemark ? [] : listIn(parseOr(message.partsJson(), null));
-    return { ...message, text: joinedText(parts) };
+    return { ...message, text: message.isRemark ? undefined : readText(source, message.seq) };
   };
   const outputs = guessOutputs(later.map(read), { first: firstTask && read(firstTask), hasTools });
   return new Set([...outputs].map(({ seq }) => seq));
@@ -198,6 +199,16 @@ function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: Fi
     read.messages.push({ seq, isRemark, tokens, partsJson: () => readParts(source, seq) });
   });
   return read;
+}
+
+function readText(source: RowSource, seq: number): string | undefined {
+  const row = source.withTexts().peek(seq);
+  if (row === null) return undefined;
+  const json = row.bytes.subarray(row.partsStart, row.partsEnd);
+  const texts = rowParts(row).filter(({ kind }) => kind.includes('text'));
+  return joinedText(
+    texts.map(({ start, end }) => ({ text: textExcerptOf(json.subarray(start, end)) })),
+  );
 }
 
 function readParts(source: RowSource, seq: number): string {

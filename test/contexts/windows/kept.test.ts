@@ -1,7 +1,9 @@
 /** Cuts and reads of any conversation keep its open calls and its directives in force. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import type { NewMessage, Policy } from '../../../src/contexts/index.ts';
+import { findPinned } from '../../../src/contexts/window/first-messages.ts';
+import { RowSource } from '../../../src/contexts/window/window-items.ts';
 import {
   append,
   assistant,
@@ -87,6 +89,57 @@ test('only a later value of the same setting replaces a directive', () => {
   chat(rows);
   const early = seqsOf(rows, 600).filter((seq) => seq <= 13);
   assert.deepEqual(early, [3, 4, 5, 6, 7, 8, 9, 10, 11]);
+});
+
+const ROWS = Array.from({ length: 20_000 }, (_, id) => ({ id, status: 'running' }));
+
+/** The length of the longest text that `work` parses. */
+function longestParsed({ mock }: TestContext, work: () => void): number {
+  const parse = mock.method(JSON, 'parse').mock;
+  work();
+  parse.restore();
+  return Math.max(0, ...parse.calls.map(({ arguments: [json] }) => json.length));
+}
+
+test('no output is parsed to tell whether its call is open', (t) => {
+  const rows = start();
+  const response = { id: 'gemini', response: { ROWS }, willContinue: true };
+  const longest = longestParsed(t, () => {
+    add(rows, assistant(call('done')), results({ ...result('done'), output: ROWS }));
+    add(rows, assistant(call('slow')), results({ ...running('slow'), output: ROWS }));
+    add(rows, assistant({ functionCall: { id: 'gemini' } } as never));
+    add(rows, results({ functionResponse: response } as never));
+    chat(rows);
+  });
+  assert.ok(longest < 1000, `${longest} characters`);
+  assert.deepEqual(seqsOf(rows).slice(0, 4), [4, 5, 6, 7]);
+});
+
+test('the guess about outputs parses only the ends of a long text', (t) => {
+  const rows = start();
+  const long = `Observation: ${'語\n\\'.repeat(100_000)}`;
+  for (const text of [long, `${long}\nNew task:\nGo on.`, `${long}.`])
+    add(rows, assistant(), results({ type: 'text', text }, { type: 'data-rows', data: ROWS }));
+  const { head } = rows;
+  const rules = { keepsTasks: true, hasTaskOrder: true, hasKept: true };
+  const input = { ...head, ...rules, policy: policy({ pinsFirstMessages: true }), budget: 2000 };
+  const longest = longestParsed(t, () => {
+    const { outputs } = findPinned(new RowSource(rows, 'c'), { ...input, cost: head });
+    assert.deepEqual(outputs, new Set([3, 7]));
+  });
+  assert.ok(longest < 40_000, `${longest} characters`);
+});
+
+test('a new directive also protects those of command format 11', () => {
+  const rows = start();
+  const { format } = rows;
+  const removal = (name: string) => record('tool-availability-delta', { tools_removed: [name] });
+  rows.format = 11;
+  add(rows, assistant(), removal('refund'), removal('search'), assistant());
+  rows.format = format;
+  add(rows, removal('search'), assistant());
+  chat(rows);
+  assert.deepEqual(seqsOf(rows).slice(0, 3), [3, 4, 6]);
 });
 
 test('command format 11 keeps the released rule', () => {

@@ -8,7 +8,12 @@ import {
   PIECE_BYTES,
   POLICY_LIMIT_MAX,
 } from '../../../src/contexts/index.ts';
-import { CALLS_MAX, MESSAGES_MAX, PARTS_MAX } from '../../../src/messages/message-limits.ts';
+import {
+  BODY_BYTES_DEFAULT,
+  CALLS_MAX,
+  MESSAGES_MAX,
+  PARTS_MAX,
+} from '../../../src/messages/message-limits.ts';
 import { CHAT, EDITED, LAST_N, LONGEST_WINDOWS, MANUAL, OFTEN_CUT } from './conversations.ts';
 import { THINNED, ROOM, SKIP_PARTS, SUMMARY, WHOLE } from './conversations.ts';
 import { append, appendOf, assistant, beginCall, BUDGET_MAX, call } from './requests.ts';
@@ -167,6 +172,18 @@ export const APPENDS: Case[] = [
       return cuts(stage);
     }),
   ),
+  on(CHAT, 'a cut of results with most values, which are running', async (stage) => {
+    const rows = times(MESSAGE_BYTES / 11, () => ({ a: [0] }));
+    const running = (id: string) => ({ ...result(id), status: 'running', output: { rows } });
+    const steps = times(stage.most(BODY_BYTES_DEFAULT / MESSAGE_BYTES), (i) => [
+      assistant(call(`slow${i}`)),
+      { ...tool(running(`slow${i}`)), token_count: 1 },
+    ]);
+    stage.run(put({ policy: policyOf({ limit: 4 }) }));
+    const { cutCount } = stage.header;
+    await adds(stage, steps.flat());
+    assert.ok(stage.header.keptSince !== undefined && stage.header.cutCount > cutCount);
+  }),
   on(CHAT, 'a cut of large messages', (stage) => {
     stage.run(put({ policy: policyOf({ limit: POLICY_LIMIT_MAX }) }));
     fillLarge(stage, 400);
