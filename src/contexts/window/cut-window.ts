@@ -14,7 +14,7 @@ import { PartialWindow } from './partial-window.ts';
 import { forEachSeq, gaps, lastOf, within, withRange } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { namesTools, tokensOf } from './shrink-results.ts';
-import { addRun, isHiddenAlone, show } from './skip-parts.ts';
+import { addRun, isHiddenAlone, show, sumsOf } from './skip-parts.ts';
 import { SPARES_DIRECTIVES } from './pairs.ts';
 import { takesSummaries } from './summary-ranges.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
@@ -148,6 +148,7 @@ export function cutWindow(input: CutInput): CutWindow {
   let otherKind: CutKind = late.length > 0 ? 'late_result' : 'recount';
   if (early !== null && changed) otherKind = early.kind;
   if (bounded) otherKind = 'bounds';
+  if (first.kept !== undefined) next = withSumsOfRest(next, items, leadingSeq);
   const lowest = next.pinned[0] ?? next.firstSeq;
   return {
     window: {
@@ -161,6 +162,13 @@ export function cutWindow(input: CutInput): CutWindow {
     pinnedTokens: units.pinnedTokens,
     hasDropped: units.hasDropped,
   };
+}
+
+/** Later results of a call are units of their own, so dropping one unit can change how another is shown. */
+function withSumsOfRest(window: WindowState, items: readonly WindowItem[], leadingSeq: number): WindowState {
+  if (window.stripped.length === 0 && window.shrink === undefined) return window;
+  const rest = items.filter(({ place }) => inWindow(window, place));
+  return rest.length === items.length ? window : { ...window, ...sumsOf(rest, window, leadingSeq) };
 }
 
 /** The window after one more run of skip_parts; the items are shown by it. */

@@ -11,6 +11,7 @@ import {
   message,
   policy,
   result,
+  text,
   user,
   explained,
   MemoryRows,
@@ -145,4 +146,13 @@ test('a running call stays when runs of several policies are merged', () => {
   }
   assert.equal(rows.head.window.stripped.length, 4);
   assert.deepEqual(seqsOf(rows).slice(0, 2), [2, 3]);
+});
+
+test('the sums hold when a cut drops a call between its results', () => {
+  const rows = start({ strategy: 'skip_parts', skipKinds: ['tool'] });
+  add(rows, assistant(call('slow')), running('slow'), user(1500), running('slow'), assistant());
+  add(rows, user(), outcome('slow'), assistant());
+  rows.run(append([message('assistant', [text()], { each: 600 })]), 2e12);
+  checkSums(rows, 'after the cut');
+  assert.ok(!seqsOf(rows).includes(2));
 });
