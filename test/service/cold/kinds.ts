@@ -12,6 +12,8 @@ const VARYING =
   /"archived_seq":\d+,"trimmed_seq":\d+|"first":\{"role":"user","parts":\[\{"type":"text","text":"[ac]"\}\]\}/g;
 /** Releases before 0.5.0 advised a PUT for an erased id. */
 const ADVICE = /(?<=no context \\"purged\\"\.)(?:[^"\\]|\\.)*/;
+/** Releases before 0.6.0 lack this field. */
+const SET_BY = /"set_by":\{[^}]*\},/g;
 const READS = [
   '/contexts?order=updated_at&include=preview',
   '/contexts?order=last_message_at&include=last_message',
@@ -54,7 +56,7 @@ export class Kinds {
     Object.assign(answers, Object.fromEntries(await Promise.all(READS.map(read))));
     const steady = Object.entries(answers).map(([path, text]) => [
       path,
-      text.replace(VARYING, '').replace(ADVICE, ''),
+      text.replace(VARYING, '').replace(ADVICE, '').replace(SET_BY, ''),
     ]);
     return Object.fromEntries(steady);
   }
