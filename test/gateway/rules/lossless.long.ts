@@ -134,5 +134,7 @@ test("directives follow Claude's own summary, and leave the system prompt alone"
     (seen) => say(seen, 'Yes'),
   );
   await ask([effort, user('Hi'), removal], { system: 'The rules.' });
-  assert.deepEqual(await ask([user('Go on.')]), [summary, effort, user('Go on.'), removal]);
+  const text = { type: 'text', text: 'Go on.', cache_control: { type: 'ephemeral' } };
+  const marked = { role: 'user', content: [text] };
+  assert.deepEqual(await ask([user('Go on.')]), [summary, effort, marked, removal]);
 });
