@@ -132,8 +132,8 @@ test('edits of a spared call keep the sums, and explanations date its end', () =
   assert.ok(seqsOf(rows).includes(3));
   const { version } = rows.head;
   useTools(rows, 6);
-  const { rule, at_version: at = 0 } = explained(rows).messages[1] ?? assert.fail();
-  assert.deepEqual([rule, at > version], ['skip_parts', true]);
+  const { rule, at_version: at } = explained(rows).messages[1] ?? assert.fail();
+  assert.deepEqual([rule, (at ?? 0) > version], ['skip_parts', true]);
 });
 
 test('a running call stays when runs of several policies are merged', () => {
