@@ -102,7 +102,7 @@ const CHAT_RESULT: PairRule = result('tool_call_id', 'toolCallId');
 export const PAIRING_FIELDS: readonly string[] = [
   ...'type name part_kind tool_name state'.split(' '),
   ...ANY_ID,
-  ...PAIR_RULES.values().flatMap(({ ids, requiredPath }) => ids.concat(requiredPath ?? [])),
+  ...[...PAIR_RULES.values()].flatMap(({ ids, requiredPath }) => ids.concat(requiredPath ?? [])),
 ];
 
 // Apply reads the next three lists, so a change of them needs a new command format.
