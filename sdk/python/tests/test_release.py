@@ -18,6 +18,8 @@ from test_langgraph import FILE, one_node
 
 RELEASES = json.loads((Path(__file__).parents[3] / "test/support/releases.json").read_text())
 RELEASE = RELEASES["4"]
+REMOVED = {"fastpaca.openai_agents.DEFAULTS"}
+"""Names that no manual has shown."""
 
 
 def items(turn):
@@ -52,6 +54,8 @@ def play(turn):
 
 
 def is_breaking(change: griffe.Breakage) -> bool:
+    if change.obj.path in REMOVED:
+        return False
     if change.kind is griffe.BreakageKind.CLASS_REMOVED_BASE:
         # Type parameters imply Generic. The members of a private base are compared as inherited ones.
         return any(not str(base).startswith(("Generic[", "_")) for base in change.old_value)
