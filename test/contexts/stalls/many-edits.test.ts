@@ -53,10 +53,10 @@ function afterOneStep(change: Partial<Policy>, format: number): MemoryRows {
   return rows;
 }
 
-function beginWithEdits(rows: MemoryRows): Command {
+function beginWithEdits(rows: MemoryRows, added = [user()]): Command {
   const { turn, ...opening } = begin('c', rows.head.version);
   const edits = results('new', 50).map((message, i) => ({ ...removalOf(3 + i), message }));
-  return { ...opening, turn: turn && { ...turn, edits } };
+  return { ...opening, turn: turn && { ...turn, edits, append: append(added) } };
 }
 
 const TAKE_BACK = { ...end('c', []), answer: null, takeBack: { fromSeq: 3, toSeq: 2 + RESULTS } };
@@ -105,7 +105,8 @@ describe('a step that alone exceeds the limit of the policy', () => {
 
   it('is cut once for all edits of a model call', () => {
     const rows = overLimit();
-    assertCheap(rows, beginWithEdits(rows));
+    // Until an answer follows the results, a cut must keep them.
+    assertCheap(rows, beginWithEdits(rows, [assistant(), user()]));
     assert.ok(rows.head.window.count <= 10);
   });
 
