@@ -83,14 +83,16 @@ rule('a chat of one template is cut, and a replay tells of the cut', async ({ na
   assert.equal(headers.get('fastpaca-cut'), 'true');
 });
 
-rule('a budget that was set holds, and the task stays', async (chat) => {
+rule('a budget that was set holds, and the task stays if it fits', async (chat) => {
   const steps = [1, 2, 3, 4].flatMap((i) => [
     `Step ${i} of ${chat.name}`,
     `OUT-${i} ${words(500)}`,
   ]);
   const texts = ['TASK-1', ...steps];
   await chat.ask(texts, 'Done', { 'fastpaca-budget': '1000' });
-  assert.deepEqual(namesIn(gateway.model.seen.at(-1)?.text ?? ''), ['TASK-1', 'OUT-4']);
+  // With its padding, the task alone exceeds the budget.
+  const kept = chat.way.padding === '' ? ['TASK-1', 'OUT-4'] : ['OUT-4'];
+  assert.deepEqual(namesIn(gateway.model.seen.at(-1)?.text ?? ''), kept);
   assert.deepEqual(await chat.stored(), [[...texts, 'Done']]);
 });
 
