@@ -35,7 +35,7 @@ export function leftOutError({ protocol, body }: ModelCall): ApiError | undefine
   const promptEnd = promptOf(request).length;
   const indexes = unansweredIn(request).filter((index) => index >= promptEnd);
   if (indexes.length === 0 || endsVerbatim(body, indexes.length)) return undefined;
-  const messages = splitMessages(body.chosenJson);
+  const messages = splitMessages(body.chosenJson).filter((each) => isReadable(protocol, each));
   const sent = new Sent(messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages }));
   const lost = indexes.find((index) => !sent.has(request.slice(index, index + 1)));
   if (lost === undefined) return undefined;
@@ -45,6 +45,16 @@ export function leftOutError({ protocol, body }: ModelCall): ApiError | undefine
       'window lacks it, so the model was not asked. Send fewer messages at once, or raise the ' +
       "budget or the policy's limit.",
   );
+}
+
+/** A stored message keeps any spelling that a client gave it. Only the upstream may refuse that. */
+function isReadable(protocol: ModelCall['protocol'], message: ModelRequest['messages'][number]) {
+  try {
+    return protocol.messagesOf({ fields: {}, messages: [message] }).at(0) !== undefined;
+  } catch (error) {
+    if (error instanceof ApiError) return false;
+    throw error;
+  }
 }
 
 /** Fast path for nearly every call. */
