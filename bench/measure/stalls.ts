@@ -65,7 +65,7 @@ class Meter {
     });
   }
 
-  /** Call it once the command has let go of its memory. */
+  /** Call this after the command has released its memory. */
   heldBytes(): number {
     return this.#mostBytes === 0 ? 0 : Math.max(0, this.#mostBytes - usedBytes());
   }

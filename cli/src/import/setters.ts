@@ -2,7 +2,7 @@
 import type { Settings } from '../../../sdk/src/index.ts';
 import { DEFAULT_CONFIG, settersOf, type Policy } from '../../../src/contexts/index.ts';
 
-/** The options of the command line are choices, whoever had set the file's values. */
+/** A command-line option counts as the caller's choice, and overrides the file's `set_by`. */
 export function withOptions(file: Settings = {}, options: Settings = {}) {
   const settings = { ...file, ...options };
   const setBy = file.set_by ?? formerSetters(file);

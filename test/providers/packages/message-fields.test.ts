@@ -140,7 +140,7 @@ describe('a system message that changes tools or settings', () => {
     }
   });
 
-  it('is told apart from a system prompt with a cache mark', () => {
+  it('differs from a system prompt with a cache mark', () => {
     const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral' } } };
     const store = appended([{ role: 'system', content: 'Rules.', providerOptions }, user('Hi')]);
     assert.equal(store.request('ai-sdk').system, 'Rules.');
