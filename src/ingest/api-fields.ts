@@ -23,7 +23,7 @@ const FIELDS = {
   agent: { format: 'openai-responses', ...OBJECT },
   clear_at: { format: 'anthropic', ...STRING, isOfSystem: true },
   output_config: { format: 'anthropic', ...OBJECT, isOfSystem: true },
-  providerOptions: { format: 'ai-sdk', ...OBJECT, isOfSystem: true },
+  providerOptions: { format: 'ai-sdk', ...OBJECT },
   summary: { format: 'ai-sdk', isValid: (value) => typeof value === 'boolean', what: 'a boolean' },
 } as const satisfies Record<string, Field>;
 

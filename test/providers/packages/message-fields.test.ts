@@ -50,12 +50,28 @@ it('a field is refused by name where its API has none', () => {
     phase: { ...assistant('Hi'), phase: 7 },
     clear_at: { ...user('Hi'), clear_at: 'never' },
     output_config: { role: 'system', output_config: 'low' },
-    providerOptions: { ...user('Hi'), providerOptions: { anthropic: {} } },
+    providerOptions: { ...user('Hi'), providerOptions: 'anthropic' },
   })) {
     assert.throws(() => appended([message]), { fields: { path: `messages[0].${name}` } });
   }
   const unset = { ...user('Hi'), type: '', phase: null, output_config: {} };
   assert.deepEqual(appended([unset]).log()[0]?.metadata, {});
+});
+
+it("the AI SDK's options on a message of any role are stored, and change no request", () => {
+  const call = { toolCallId: 'a', toolName: 'find' };
+  const output = { type: 'text', value: 'Found.' };
+  const plain = [
+    user('Hi'),
+    { role: 'assistant', content: [{ type: 'tool-call', ...call, input: {} }] },
+    { role: 'tool', content: [{ type: 'tool-result', ...call, output }] },
+    assistant('Hello'),
+  ];
+  const providerOptions = { anthropic: { cacheControl: { type: 'ephemeral' }, effort: 'max' } };
+  const store = appended(plain.map((message) => ({ ...message, providerOptions })));
+  for (const { metadata } of store.log()) assert.match(JSON.stringify(metadata), /ephemeral/);
+  for (const provider of PROVIDERS)
+    assert.deepEqual(sent(provider, store), sent(provider, appended(plain)), provider);
 });
 
 const tool = { type: 'tool_reference', name: 'refund' };
