@@ -12,6 +12,7 @@ from ._net import AsyncioNet
 from ._types import Message
 
 History = Literal["window", "all"]
+Cache = Literal["auto", "none"]
 
 LAYOUT = "fastpaca"
 """Metadata field of a message: by the name of a framework, its fields beside role and parts."""
@@ -57,6 +58,19 @@ def checked_history(history: History) -> History:
     if history not in ("window", "all"):
         raise ValueError(f"history is {history!r}. Pass 'window' or 'all'.")
     return history
+
+
+def checked_cache(cache: Cache) -> Cache:
+    if cache not in ("auto", "none"):
+        raise ValueError(f'cache is {cache!r}. Pass "auto" or "none", and set a lifetime in the framework.')
+    return cache
+
+
+async def is_cache_due(context: AsyncContext) -> bool:
+    """Whether the store would mark the newest window for Claude's prompt cache. Reads the smallest window."""
+    with ignore("context_not_found"):
+        return (await context.window(cache="auto", budget_tokens=1, attachments="links")).get("cache_due", False)
+    return False
 
 
 async def find_message(context: AsyncContext, message_id: str) -> Message | None:

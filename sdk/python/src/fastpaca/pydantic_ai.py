@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
 from copy import copy
 from dataclasses import replace
-from typing import Any, Literal
+from typing import Any
 
 import anyio
 from pydantic_ai import AgentRunResult, RunContext, UserError, UserPromptNode
@@ -15,7 +15,7 @@ from pydantic_ai.capabilities import AbstractCapability, AgentNode, CapabilityOr
 from pydantic_ai.messages import ModelMessage, ModelRequest, UserPromptPart, repair_messages
 from pydantic_ai.models import ModelRequestContext
 
-from ._adapters.pydantic_cache import add_breakpoint
+from ._adapters.pydantic_cache import add_breakpoint, takes_breakpoint
 from ._adapters.pydantic_messages import (
     decode,
     decode_for_run,
@@ -33,7 +33,16 @@ from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import ignore
-from ._frameworks import History, async_context, checked_history, is_recalled, read_log
+from ._frameworks import (
+    Cache,
+    History,
+    async_context,
+    checked_cache,
+    checked_history,
+    is_cache_due,
+    is_recalled,
+    read_log,
+)
 from ._oversize import save_rest
 from ._types import Window
 
@@ -59,12 +68,10 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
         settings: Mapping[str, Any] | None = None,
         history: History = "window",
         report_usage: bool = True,
-        cache: Literal["auto", "none"] = "auto",
+        cache: Cache = "auto",
     ) -> None:
         super().__init__()
-        if cache not in ("auto", "none"):
-            raise ValueError(f'cache is {cache!r}. Pass "auto" or "none", and set a lifetime in model_settings.')
-        self._cache = cache
+        self._cache = checked_cache(cache)
         self._is_cache_due = False
         self._reports_usage = report_usage
         self._history = checked_history(history)
@@ -150,9 +157,6 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
             if not window or not isinstance(window[-1], ModelRequest):
                 window.append(messages[-1])
             messages = window
-        elif version is not None and self._cache == "auto":
-            least = await self._context.window(cache="auto", at_version=version, budget_tokens=1, attachments="links")
-            self._is_cache_due = least.get("cache_due", False)
         self._remember(messages)
         self._request = copy(messages[-1])
         return messages
@@ -177,8 +181,10 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
             self._billed, self._is_window = self._context if self._reports_usage else None, is_window
         if self._passages is not None:
             request_context.messages = with_passages(request_context.messages, self._passages)
-        if self._is_cache_due:
-            add_breakpoint(request_context, self._passages)
+        if self._cache == "auto" and takes_breakpoint(request_context):
+            is_due = await is_cache_due(self._context) if self._history == "all" else self._is_cache_due
+            if is_due:
+                add_breakpoint(request_context, self._passages)
         return request_context
 
     async def _save(self, messages: list[ModelMessage], *, is_last: bool = False) -> int | None:

@@ -218,6 +218,13 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         await self.ask(self.agent(), ["Own", CachePoint(), "mark"])
         self.assertEqual(self.marks(), [[], [], [], [], ["Own"]])
 
+    async def test_history_all_reads_no_window_unless_the_request_can_take_a_mark(self) -> None:
+        self.history = FastpacaHistory(self.context, history="all")
+        with patch.object(AsyncContext, "window", side_effect=AssertionError("a window was read")):
+            await self.ask(Agent("test"), "Hi")
+            await self.ask(self.agent(model_settings={"anthropic_cache": True}), "Hi")
+        self.assertEqual(len(await self.history.messages()), 4)
+
     async def test_the_cache_mark_stands_before_recalled_passages(self) -> None:
         await self.context.update(budget=400, policy={"strategy": "last_n", "config": {"recall_tokens": 100}})
         for question in ("My bicycle is green", "word " * 400, "Next", "Which bicycle?"):
