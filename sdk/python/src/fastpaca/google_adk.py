@@ -34,6 +34,7 @@ from google.adk.tools.base_toolset import BaseToolset
 from google.adk.tools.function_tool import FunctionTool
 from google.adk.tools.tool_context import ToolContext
 
+from ._adapters.adk_cache import FIVE_MINUTES, takes_breakpoint
 from ._adapters.adk_events import NAME, Json, decode, delta_of, encode, timestamp_of
 from ._adapters.adk_window import decode_window, exceeds, is_hidden, may_recall, show_recalled
 from ._adapters.usage import report_usage
@@ -41,7 +42,19 @@ from ._blocking import Client
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError, ignore, is_erased
-from ._frameworks import APPEND_MAX, LAYOUT, History, as_user, async_client, checked_history, layout_of, read_log
+from ._frameworks import (
+    APPEND_MAX,
+    LAYOUT,
+    Cache,
+    History,
+    as_user,
+    async_client,
+    checked_cache,
+    checked_history,
+    is_cache_due,
+    layout_of,
+    read_log,
+)
 from ._oversize import save_rest
 from ._types import Message
 from .tools import RecallTools
@@ -69,6 +82,7 @@ class FastpacaSessionService(BaseSessionService):
     ``settings``, or a function of the ``SessionKey``, apply when a session's context is created.
     ``history``: only the events of the ``"window"`` have their content, or ``"all"``.
     With ``report_usage``, each model call is added to the costs of its session.
+    With ``cache="auto"``, ``FastpacaUsage`` turns on Claude's prompt cache if calls follow closely.
     """
 
     def __init__(
@@ -79,12 +93,14 @@ class FastpacaSessionService(BaseSessionService):
         history: History = "window",
         prefix: str = "adk/",
         report_usage: bool = True,
+        cache: Cache = "auto",
     ) -> None:
         if len(prefix.encode()) > PREFIX_BYTES_MAX:
             raise ValueError(f"prefix is {prefix!r}. Pass at most {PREFIX_BYTES_MAX} bytes.")
         self._client = async_client(client)
         self._settings = settings or {}
         self._history = checked_history(history)
+        self._cache = checked_cache(cache)
         self._prefix = prefix
         self._reports_usage = report_usage
         self._locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
@@ -248,7 +264,10 @@ _bill: ContextVar[AsyncContext | None] = ContextVar("fastpaca_bill", default=Non
 
 
 class FastpacaUsage(BasePlugin):
-    """Reports what ADK hides from the session service: providers, stopped calls, and calls inside an ``AgentTool``."""
+    """Reports what ADK hides from the session service: providers, stopped calls, and calls inside an ``AgentTool``.
+
+    It also applies the service's ``cache``, because only a plugin sees the request to the model.
+    """
 
     def __init__(self) -> None:
         super().__init__("fastpaca_usage")
@@ -257,6 +276,15 @@ class FastpacaUsage(BasePlugin):
 
     async def before_tool_callback(self, *, tool_context: ToolContext, **_: Any) -> None:
         _bill.set(_billed(tool_context.get_invocation_context()))
+
+    async def before_model_callback(self, *, callback_context: CallbackContext, llm_request: LlmRequest) -> None:
+        run = callback_context.get_invocation_context()
+        service, session = run.session_service, run.session
+        if not isinstance(service, FastpacaSessionService) or service._cache == "none":
+            return
+        path = (session.app_name, session.user_id, session.id)
+        if takes_breakpoint(run, llm_request) and await is_cache_due(service._context(path)):
+            llm_request.cache_config = FIVE_MINUTES.model_copy()
 
     async def after_model_callback(self, *, callback_context: CallbackContext, llm_response: LlmResponse) -> None:
         run = callback_context.get_invocation_context()

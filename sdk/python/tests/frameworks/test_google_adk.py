@@ -10,19 +10,21 @@ from typing import Any
 from unittest.mock import patch
 
 from google.adk import Agent, Runner
+from google.adk.agents.context_cache_config import ContextCacheConfig
 from google.adk.apps import App
 from google.adk.errors import StaleSessionError
 from google.adk.errors.already_exists_error import AlreadyExistsError
 from google.adk.errors.session_not_found_error import SessionNotFoundError
 from google.adk.events import Event, EventActions
 from google.adk.models import Gemini
+from google.adk.models.anthropic_llm import AnthropicLlm
 from google.adk.sessions import BaseSessionService, Session
 from google.adk.sessions.base_session_service import GetSessionConfig
 from google.adk.sessions.sqlite_session_service import SqliteSessionService
 from google.adk.tools import AgentTool, FunctionTool, LongRunningFunctionTool, ToolContext
 from google.genai.types import Content, FunctionResponse, FunctionResponsePart, Part
 
-from fastpaca import AsyncClient, Client
+from fastpaca import AsyncClient, AsyncContext, Client
 from fastpaca.google_adk import FastpacaSessionService, FastpacaUsage
 from oracle import Call, assert_billed
 from run import until
@@ -207,6 +209,51 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
             self.runner = Runner(app=app, session_service=service, auto_create_session=True)
             await self.ask("Weather?")
             await assert_billed(0, [Call(model.model, 5, 0)] * 3 * reports, self.client, self.context.id)
+
+    def use_claude(self, own: ContextCacheConfig | None = None, **options: Any) -> None:
+        self.enterContext(patch.dict(os.environ, ANTHROPIC_API_KEY="none", ANTHROPIC_BASE_URL=self.model.url))
+        agent = Agent(name="clerk", model=AnthropicLlm(model="claude-sonnet-4-6"), tools=[weather])
+        app = App(name="shop", root_agent=agent, plugins=[FastpacaUsage()], context_cache_config=own)
+        self.service = FastpacaSessionService(self.client, prefix=self.prefix, **options)
+        self.runner = Runner(app=app, session_service=self.service, auto_create_session=True)
+
+    def end_marks(self) -> list[Any]:
+        return [request["messages"][-1]["content"][-1].get("cache_control") for request in self.model.requests]
+
+    async def test_claude_gets_a_cache_mark_at_the_end_once_calls_follow_closely(self) -> None:
+        self.use_claude()
+        for text in ("Hi", "Weather?"):
+            await self.ask(text)
+        self.assertEqual(self.end_marks(), [None, {"type": "ephemeral"}, {"type": "ephemeral"}])
+        self.assertNotIn("cache_control", str([message async for message in self.context.messages()]))
+
+    async def test_no_cache_mark_after_a_pause_with_none_without_history_or_beside_the_apps_own(self) -> None:
+        self.use_claude()
+        await self.ask("Hi")
+        await self.context.append({"role": "assistant", "content": "Hi", "inserted_at": "2026-01-01T00:00:00Z"})
+        await self.ask("After a pause")
+        self.runner.agent.include_contents = "none"
+        await self.ask("Without history")
+        self.use_claude(cache="none")
+        await self.ask("Turned off")
+        self.use_claude(ContextCacheConfig(ttl_seconds=3600))
+        await self.ask("With a setting")
+        self.assertEqual(self.end_marks(), [None] * 4 + [{"type": "ephemeral", "ttl": "1h"}])
+
+    async def test_recalled_passages_get_a_cache_mark_only_in_a_tool_loop(self) -> None:
+        self.use_claude(settings={"budget": 400, "policy": {"strategy": "last_n", "config": {"recall_tokens": 100}}})
+        for text in ("My bicycle is green", "word " * 400, "Next", "Weather? Which bicycle?"):
+            await self.ask(text)
+        self.assertIn("green", self.model.last)
+        self.assertEqual(self.end_marks()[-2:], [None, {"type": "ephemeral"}])
+
+    async def test_another_model_costs_no_read_for_a_cache_mark(self) -> None:
+        self.use_claude(history="all")
+        self.runner.agent.model = Gemini(model="gemini-flash-latest", base_url=self.model.url)
+        with patch.object(AsyncContext, "window", side_effect=AssertionError("a window was read")):
+            for text in ("Hi", "Hi"):
+                await self.ask(text)
+        self.assertEqual(len(self.model.requests), 2)
 
     async def test_only_the_model_gets_shrunk_results(self) -> None:
         def weather() -> str:
