@@ -99,7 +99,7 @@ export const VARIABLES = {
   FASTPACA_ALLOWED_HOSTS: { defaultText: '', meaning: 'Comma-separated host names at which a node without an API key is served. .example.com includes subdomains, * is any name. Unset: IP addresses and names that nobody can register, such as localhost.' },
   OTEL_EXPORTER_OTLP_ENDPOINT: { defaultText: '', meaning: 'Base URL of an OpenTelemetry collector (OTLP over HTTP). Unset: no traces.', isSecret: true },
   FASTPACA_TAIL_KEEP: { defaultText: '1000', meaning: 'Archived messages that also stay on the nodes, per context.' },
-  FASTPACA_COLD_AFTER_MS: { defaultText: '', meaning: 'Time without a write after which only the archive has a conversation. At least 1000; 0: never. Unset: after an hour, and only while a disk has less than a quarter free.' },
+  FASTPACA_COLD_AFTER_MS: { defaultText: '', meaning: 'Time without a write after which only the archive has a conversation. At least 1000; 0: never. Unset: after an hour, and only while that can relieve a disk with less than a quarter free.' },
   FASTPACA_NODE_DEAD_AFTER_MS: { defaultText: '600000', meaning: 'Time after which an unreachable node is replaced, if other nodes can take its groups.' },
   FASTPACA_LOG_KEEP_BYTES: { defaultText: String(4 * MiB), meaning: 'Raft log that a group keeps for replicas that are down, in bytes. It keeps more for a replica that is catching up, up to 1 GiB per node and a sixteenth of the volume.' },
   FASTPACA_DISK_SOFT_FREE_BYTES: { defaultText: String(512 * MiB), meaning: 'Free disk space below which appends are refused.' },

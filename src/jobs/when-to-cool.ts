@@ -1,4 +1,7 @@
-/** Decides when contexts cool: after FASTPACA_COLD_AFTER_MS, or else while a disk is short. */
+/**
+ * Decides when contexts cool: after FASTPACA_COLD_AFTER_MS, or else while a disk is short and their
+ * leaving can relieve it (`canBeRelieved` in src/storage/disk-space.ts).
+ */
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClusterNode } from '../cluster/index.ts';
 import type { CoolingOptions } from './cooling.ts';

@@ -163,6 +163,16 @@ export class DiskSpace {
     return Math.min(this.missingBytes, this.missingWithoutTemporary);
   }
 
+  /**
+   * Whether shedding the store's rows would relieve the disk. It would not if other data has filled the disk, and the
+   * store is small beside both the disk and its free space, or too small to let appends resume.
+   */
+  get canBeRelieved(): boolean {
+    const { dataBytes, freeBytes, totalBytes } = this;
+    if (dataBytes >= totalBytes / 16) return true;
+    return dataBytes >= freeBytes / 4 && dataBytes + freeBytes > this.options.freeSoftBytes;
+  }
+
   async releaseBallast(): Promise<void> {
     this.isReleased = true;
     await rm(this.ballast, { force: true });

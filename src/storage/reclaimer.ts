@@ -69,8 +69,8 @@ export class Reclaimer {
 
   /** Bytes of rows that should leave this node, beyond those that only wait for a sweep. */
   get excessBytes(): number {
-    const missingBytes = this.#parts.disk.lastingMissingBytes;
-    if (missingBytes === 0) return 0;
+    const { lastingMissingBytes: missingBytes, canBeRelieved } = this.#parts.disk;
+    if (missingBytes === 0 || !canBeRelieved) return 0;
     const needed = this.#isSweeping
       ? Math.min(missingBytes, this.#missingBeforeSlice)
       : Math.max(missingBytes, this.#threshold());
