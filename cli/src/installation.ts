@@ -12,7 +12,7 @@ export type Entries = Readonly<
 export const ENTRIES: Entries = {
   node: entryAt('src/main.ts'),
   cluster: entryAt('src/admin/local-cluster.ts'),
-  backup: entryAt('src/admin/backup-folder.ts'),
+  backup: entryAt('src/admin/backup-entry.ts'),
 };
 
 function entryAt(path: string): Entries['node'] {

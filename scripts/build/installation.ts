@@ -4,5 +4,5 @@ import type { Entries } from '../../cli/src/installation.ts';
 export const ENTRIES: Entries = {
   node: () => import('../../src/main.ts'),
   cluster: () => import('../../src/admin/local-cluster.ts'),
-  backup: () => import('../../src/admin/backup-folder.ts'),
+  backup: () => import('../../src/admin/backup-entry.ts'),
 };

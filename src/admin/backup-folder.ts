@@ -14,7 +14,12 @@ import { FrameReader, MANIFEST, UNFINISHED, type LostContext } from '../base/bac
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { tooOldFor } from '../cluster/index.ts';
-import { storedId, type StoredRow } from '../contexts/index.ts';
+import {
+  storedId,
+  withUsedVersions,
+  type ContextHeader,
+  type StoredRow,
+} from '../contexts/index.ts';
 import { archivedRecords, TrimmedContexts, type SavedPage } from '../replication/index.ts';
 import { rowsOfChunk } from '../storage/index.ts';
 import {
@@ -30,6 +35,11 @@ import {
 /** Format 2 has files with archived messages, and format 3 lost conversations. */
 const MANIFEST_FORMAT = 3;
 const READ_BYTES = 256 * 1024;
+/**
+ * Versions that a context is taken to have had after its backup: clients may still hold them as
+ * cursors. One more for each second since then covers those of an earlier restore of the same backup.
+ */
+const LOST_VERSIONS = 1_000_000;
 
 const FILE = { name: asText, bytes: asCount, sha256: asText };
 const asArchived = asList(asObject({ group: asCount, ...FILE }));
@@ -103,6 +113,13 @@ export class BackupFolder {
     return this.manifest.archived !== null;
   }
 
+  /** A saved header whose next version is above all that its id may have had since the backup. */
+  skippingLostVersions(header: ContextHeader): ContextHeader {
+    const seconds = Math.floor((Date.now() - Date.parse(this.manifest.started_at)) / 1000);
+    const lost = LOST_VERSIONS + Math.max(0, seconds);
+    return withUsedVersions(header, (header.skipTo ?? header.version) + lost);
+  }
+
   /** Compares the files of a group with their checksums. */
   async verify(group: GroupId): Promise<void> {
     for (const file of [this.#snapshotFile(group), this.#archivedFile(group)]) {
@@ -130,6 +147,12 @@ export class BackupFolder {
     for await (const rows of this.#snapshotRows(group)) yield* rows;
     for await (const record of this.archived(group))
       yield* 'rows' in record ? record.rows : [record];
+  }
+
+  /** The rows of a table that no archive has. */
+  async *table(group: GroupId, name: StoredRow['table']): AsyncGenerator<StoredRow> {
+    for await (const rows of this.#snapshotRows(group))
+      yield* rows.filter(({ table }) => table === name);
   }
 
   /** The chunks of a group's snapshot. */

@@ -14,7 +14,7 @@ import { readPricesFile } from '../config/prices-file.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
-import { archivedRanges, encodeHeader, isCold, hasRule, trimmedRanges, withLoss, withUsedVersions, type ContextHeader } from '../contexts/index.ts';
+import { archivedRanges, encodeHeader, isCold, hasRule, trimmedRanges, withLoss, type ContextHeader } from '../contexts/index.ts';
 import { Prices } from '../prices/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
@@ -30,11 +30,6 @@ const IGNORED: ReadonlySet<string> = new Set([BUILDING, 'lost+found']);
 /** Archived messages take at least this many times the size of their files in a store. */
 const STORED_FACTOR = 1.5;
 const MB = 1_000_000;
-/**
- * Versions that a context is taken to have had after its backup: clients may still hold them as cursors. One more for each second
- * since then covers those of an earlier restore of the same backup.
- */
-const LOST_VERSIONS = 1_000_000;
 
 export interface RestoredBackup extends Restored {
   readonly folder: string;
@@ -124,11 +119,10 @@ async function build(directory: string, { backup, config, batch }: { backup: Bac
     const backups = manifest.formats.command >= BACKUP_RECORD_FORMAT && { backups: [{ at: Date.parse(manifest.started_at), error: null }] };
     await writeTableCopy(storage.facts, { ...foundingTopology(record), formats: manifest.formats, ...backups });
     await storage.createGroups(manifest.files.map((_, group) => ({ group, replica: 1, conf: NO_CONF, index: 0, term: 0 })));
-    const lostVersions = LOST_VERSIONS + Math.max(0, Math.floor((Date.now() - Date.parse(manifest.started_at)) / 1000));
     let archived = 0;
     for (let group = 0; group < GROUP_COUNT; group++) {
       await load(storage, group, backup);
-      await markLosses(storage, group, backup, lostVersions);
+      await markLosses(storage, group, backup);
       for await (const { header } of visibleContexts(storage, group)) archived += archivedCountOf(header);
       const restore = new ArchivedRestore(storage, group, backup);
       if (batch !== null) await restore.toArchive(batch);
@@ -146,12 +140,13 @@ function archivedCountOf(header: ContextHeader): number {
 }
 
 /** Marks what the backup has left out as lost, and skips the versions that the context may have had since. */
-async function markLosses(storage: Storage, group: GroupId, { lost, manifest }: BackupFolder, lostVersions: number): Promise<void> {
+async function markLosses(storage: Storage, group: GroupId, backup: BackupFolder): Promise<void> {
+  const { lost, manifest } = backup;
   for await (const { context, header: saved } of visibleContexts(storage, group)) {
     const lacks = lost.get(context);
     let header = saved;
     if (lacks === 'image' || lacks === 'messages') header = withLoss(header, { isImage: lacks === 'image', seqs: trimmedRanges(header) });
-    if (hasRule(manifest.formats.command, 'separateLives')) header = withUsedVersions(header, (header.skipTo ?? header.version) + lostVersions);
+    if (hasRule(manifest.formats.command, 'separateLives')) header = backup.skippingLostVersions(header);
     if (header !== saved) storage.put(group, { table: 'header', context, key: '', value: encodeHeader(header) });
   }
   await flushRows(storage);

@@ -6,6 +6,7 @@ import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/e
 import { inTurns } from '../base/in-turns.ts';
 import { filterHashes, personAmong, personHash, storedId } from '../contexts/index.ts';
 import type { Census, CensusQuery, Filter, Findings } from './census.ts';
+import { personDigest, type ErasedPeople } from './erased-people.ts';
 
 const PURGES_AT_ONCE = 16;
 
@@ -26,6 +27,7 @@ interface EraserOptions {
     ): Promise<Erased>;
     fence(hashes: readonly number[]): Promise<void>;
   };
+  readonly erasedPeople: Pick<ErasedPeople, 'note'>;
   readonly timeoutMs: number;
 }
 
@@ -70,7 +72,11 @@ export class BulkEraser {
     { spares, isInterim = false }: ErasureOptions = {},
   ): Promise<ErasureProgress> {
     const query = { tenant, filter, isForErasure: true };
+    // Before the search, for a restore that is under way (cli/src/restore/page-restore.ts).
+    await this.#noteErased(tenant, filter);
     const first = await this.#eraseFound(query, spares);
+    // Again, so that the time is later than every write that was erased.
+    await this.#noteErased(tenant, filter);
     const { purged, redacted } = first;
     let { census } = first;
     // At the start of the wait and at its end, not with each poll.
@@ -89,6 +95,15 @@ export class BulkEraser {
       census = await this.#options.census.take({ ...query, withUnattributed });
     }
     return { complete: isClean(), contexts: census.count, purged, redacted, ...doubtsOf(census) };
+  }
+
+  /** An erasure by age is not noted: a backup cannot tell which contexts were idle at its time. */
+  async #noteErased(tenant: string, filter: Filter | undefined): Promise<void> {
+    const person = personAmong(filter?.terms ?? []);
+    if (filter === undefined || person === null || filter.updatedBefore !== undefined) return;
+    const fields = filter.terms.filter((term) => personAmong([term]) === null);
+    const scope = filterHashes(filter.prefix, fields);
+    await this.#options.erasedPeople.note(personDigest(tenant, person), scope);
   }
 
   /** A context that fails must not keep the others from being erased, so its error comes last. */

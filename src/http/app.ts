@@ -38,7 +38,7 @@ import { mountMessageRoutes } from './routes/message-routes.ts';
 import { mountOpenApi } from './openapi.ts';
 import { mountStreamRoutes } from './routes/stream-routes.ts';
 import { compileValidator, Sender, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';
-import { mountClusterRoutes, mountNodeRoutes } from './routes/operator-routes.ts';
+import { mountClusterRoutes, mountErasedPeopleRoutes, mountNodeRoutes } from './routes/operator-routes.ts';
 import { mountRecallRoutes } from './routes/recall-routes.ts';
 import { limitTenants } from './hooks/tenant-limits.ts';
 import { mendSurrogates } from './hooks/well-formed.ts';
@@ -127,7 +127,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();
-    for (const mount of [mountContextRoutes, mountChangeRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountStreamRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountArchiveRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
+    for (const mount of [mountContextRoutes, mountChangeRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountStreamRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountErasedPeopleRoutes, mountArchiveRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
     streams?.mount(v1, record);
   }, { prefix: '/v1' });
 }

@@ -11,7 +11,7 @@ import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, shorten, type Schema, type ValueOf } from '../base/validation.ts';
 import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
 import type { ContextService } from '../service/index.ts';
-import type { Bill, BulkEraser, Census, Changes, DailySpend, Listing } from '../catalog/index.ts';
+import type { Bill, BulkEraser, ErasedPeople, Census, Changes, DailySpend, Listing } from '../catalog/index.ts';
 import type { Recall, Search } from '../search/index.ts';
 import { toJson, type ReadAnswer } from '../queries/index.ts';
 import type { StreamServer } from '../streams/index.ts';
@@ -217,6 +217,7 @@ export interface RouteDeps {
   readonly recall: Pick<Recall, 'recall' | 'read'>;
   readonly census: Pick<Census, 'count'>;
   readonly eraser: Pick<BulkEraser, 'erase'>;
+  readonly erasedPeople: Pick<ErasedPeople, 'find' | 'undo'>;
   readonly apps: Apps;
   readonly authenticator: Authenticator;
   readonly shares: Shares;

@@ -3,7 +3,8 @@ export { parseCostsCursor, withPrices } from './costs.ts';
 export { LongReads } from './long-reads.ts';
 export { ContextReads, type ContextReadsOptions, NO_CLIENT, type Reads } from './reads.ts';
 export { decodeLines } from './recall-need.ts';
-export { decodeSettings, decodeSlice } from './replica-reads.ts';
+export { RenderCache } from './render-cache.ts';
+export { decodeSettings, decodeSlice, read } from './replica-reads.ts';
 export { headOf, type Piece } from './summary-piece.ts';
 export {
   type Density,

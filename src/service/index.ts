@@ -1,5 +1,5 @@
 /** Operations of the API on one context: its settings, messages, drafts, forks and model calls. Knows neither HTTP nor streams. */
-export type { People, Requester } from './people.ts';
+export { People, type Requester } from './people.ts';
 export { isTurnDraft, TURN_PREFIX } from './calls/attention.ts';
 export type { Beginning, BeginOutcome, Begun, CallKey, CallName, ChunkWrite, Ending, TurnWrite } from './calls/call-writes.ts';
 export type { MarkHit } from '../contexts/index.ts';

@@ -35,6 +35,8 @@ export const RequestKind = {
   live: 15,
   /** The pieces of a context that are near the question of a turn. */
   meaning: 16,
+  /** Entries of the register of erased people. */
+  erasedPeople: 17,
   /** What a node's database has of the archive. */
   archive: 20,
   /** A step of a comparison with the archive, or of its detachment. */

@@ -220,6 +220,13 @@ export const CALLS: readonly Example[] = [
         200,
         { id: 'saved', source: 'a', run: 1, first: true, rows: [] },
       ],
+      ['restoreFindErasures', 'POST /cluster/restore/erasures', 200, { digests: [] }],
+      [
+        'restoreUndoErasure',
+        'POST /cluster/restore/undo',
+        204,
+        { digest: 'A'.repeat(22), up_to_ms: 0, kept: [] },
+      ],
     ],
   ),
   ...needing(['operator', 'read'], [['backupGroup', 'GET /cluster/groups/1/backup', 200]]),

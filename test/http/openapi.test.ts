@@ -46,7 +46,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'getClusterEvents', 'getArchive', 'listArchiveLosses', 'countArchiveSurplus', 'adoptArchive', 'detachArchive',
     'getClusterHistory', 'getClusterJobs', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getShare', 'getTail', 'getUpstream', 'getWindow', 'listCompactions',
     'listApps', 'listTenants', 'listChanges', 'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMessage', 'patchMessageById', 'patchMetadata', 'ping', 'putContext', 'readRecalled', 'ready', 'recall', 'recordBackup',
-    'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'rewindMessages',
+    'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'restoreFindErasures', 'restoreUndoErasure', 'rewindMessages',
     'searchMessages', 'searchRecent', 'stopDraft', 'streamContext', 'streamDraft', 'sumCosts', 'summarise', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
     ...['createChatCompletion', 'createResponse', 'createMessage', 'createEmbeddings', 'listModels'].flatMap((name) => [name, `${name}InContext`, `${name}InApp`]), 'getResponse', 'deleteResponse', 'listInputItems',
     ...['getModel', 'createCompletion', 'createModeration', 'rerank', 'compactResponse', 'countInputTokens', 'countMessageTokens', 'createSpeech', 'createTranscription',
@@ -59,7 +59,7 @@ test('every call needs the rights of docs/security.md, and those of operators ar
   const rules: [call: RegExp, rights: string][] = [
     [/^(getAccess|createToken)$/, ''],
     [/^(backupGroup|listTenants)$/, 'admin read'],
-    [/^restoreContext$/, 'admin write'],
+    [/^restore/, 'admin write'],
     [/^eraseTenant$|Cluster|Archive|Node$|^(transferGroup|recordBackup|getUpstream)$/, 'admin'],
     [/^create(ChatCompletion|Response|Message)In/, 'append generate read'],
     [/Completion|Model|Embeddings|Moderation|Speech|Trans(cription|lation)|Image|^(rerank|count|compactResponse|createResponse|createMessage)/, 'generate'],

@@ -121,6 +121,7 @@ export async function startApi({
       eraser: new BulkEraser({
         census,
         people: store.people,
+        erasedPeople: { note: async () => undefined },
         timeoutMs,
         purgeIdle: async () => false,
         purge: (id) => store.purge(id),

@@ -17,6 +17,7 @@ for (const tenant of ['', 'acme']) {
       census: new Census({ ...ALONE, rows }),
       timeoutMs: ALONE.timeoutMs,
       people: { erase: (id) => assert.fail(id), fence: async () => undefined },
+      erasedPeople: { note: () => assert.fail() },
       purgeIdle: async (context, updatedBefore) => {
         if (context === own('busy')) rows.create(context, { user: 'u', isBack: true });
         const { reply } = rows.run({ type: 'purge_idle', context, updatedBefore });
@@ -142,6 +143,7 @@ test('an index entry that an earlier release left behind matches nothing', async
     census: new Census({ ...ALONE, rows }),
     timeoutMs: ALONE.timeoutMs,
     people: { erase: (id) => assert.fail(id), fence: async () => undefined },
+    erasedPeople: { note: () => assert.fail() },
     purgeIdle: (id) => assert.fail(id),
     purge: (id) => assert.fail(id),
   });

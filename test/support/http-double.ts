@@ -237,7 +237,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const noAccounts = async () => ({ accounts: [], hasMore: false });
   const bookmark = { places: [], nextGroup: 0, completeAt: 0 };
   const changes = { start: () => ({ bookmark, isReset: false }), page: async () => ({ changes: [], bookmark, hasMore: false, isDelayed: false }), cursorOf: () => 'cursor' };
-  const app = await buildApp({ apps: await Apps.open(config), authenticator, census, eraser, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, changes, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, isFree: async () => false, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
+  const app = await buildApp({ apps: await Apps.open(config), authenticator, census, eraser, erasedPeople: { find: async () => [], undo: async () => undefined }, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, changes, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, isFree: async () => false, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };
 }

@@ -6,7 +6,7 @@ import { messageOf } from '../../../src/base/errors.ts';
 import { clientOf, isJson, RETRIES, tenantOf } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { localPath } from '../local-path.ts';
-import type { Folder, Selection } from '../restore/saved-contexts.ts';
+import type { Selection, ServerCode } from '../restore/saved-contexts.ts';
 import { loadEntry, runServer } from '../server.ts';
 import { addFilters, confirmAll, type Filters } from './erase.ts';
 
@@ -60,10 +60,10 @@ function selectionOf({ context, user, metadata, prefix, as, dataDir, trial }: Op
 }
 
 async function restoreContexts(command: Command, { path, ...wanted }: { readonly path: string; readonly selection: Selection; readonly newId: string | undefined }): Promise<void> {
-  const reader = await loadEntry<{ BackupFolder: { open(path: string): Promise<Folder> } }>('backup');
+  const server = await loadEntry<ServerCode>('backup');
   // It loads the state machine, which would slow down the start of every command.
   const { ContextsRestore } = await import('../restore/restore-contexts.ts');
-  const folder = await reader.BackupFolder.open(path);
+  const folder = await server.BackupFolder.open(path);
   const client = await clientOf(command);
   const { formats } = await client.request<{ formats: { command: number } | null }>({ path: '/cluster', retries: RETRIES });
   // Rows are copied as they are, so every node must read the backup's format.
@@ -71,5 +71,5 @@ async function restoreContexts(command: Command, { path, ...wanted }: { readonly
   // Scripts of earlier releases pass --prefix and --tenant without --yes.
   const { user, metadata } = command.opts<Options>();
   const asks = (user ?? metadata) !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
-  await new ContextsRestore({ client, folder, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();
+  await new ContextsRestore({ client, folder, server, commandFormat: formats?.command, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();
 }

@@ -1,35 +1,43 @@
 /** Puts conversations of a backup into a running cluster, and reports each that it leaves out. */
-import { createHash, randomInt } from 'node:crypto';
+import { createHash, randomInt, randomUUID } from 'node:crypto';
 import type { Client } from '../../../sdk/src/index.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
-import { isCold, quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
+import { COMMAND_FORMAT, hasRule, isCold } from '../../../src/contexts/index.ts';
+import { quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
 import { describe } from '../commands/erase.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson } from '../terminal.ts';
+import { ErasedPeople } from './erased-people.ts';
+import { PageRestore, type Restorable } from './page-restore.ts';
 import {
   groupsOf,
   savedContexts,
   type Folder,
+  tableOf,
   type SavedContext,
+  type SelectedContext,
   type Selection,
+  type ServerCode,
 } from './saved-contexts.ts';
 import { Upload, type Result } from './upload.ts';
 
 const GROUPS_AT_ONCE = 4;
-const UPLOADS_AT_ONCE = 8;
-/** Rows of one group that wait for their steps. */
-const WAITING_BYTES_MAX = 8 * 1024 * 1024;
 const NOTE_MS = 15_000;
+const UNDO = 'To undo a mistaken erasure, restore with --user and her id';
 
 /** `incomplete`: the backup lacks its archived messages. `lost`: so did the archive. */
-type Outcome = Result | 'incomplete' | 'lost';
+type Outcome = Result | 'erased' | 'incomplete' | 'lost';
+
+/** Problems of the saved conversation, and not of the id that it was to get. */
+const OF_THE_BACKUP: ReadonlySet<Outcome> = new Set(['erased', 'incomplete', 'lost']);
 
 const PROBLEMS: Readonly<Record<Exclude<Outcome, 'restored'>, string>> = {
   exists: 'exists, and stays as it is. --context with --as restores it under an unused id',
   deleted:
     "is only deleted, and stays as it is. 'fastpaca undelete' brings it back, or --context with --as restores it under a new id",
   interrupted: 'was purged or taken during the restore. Run the command again if you still want it',
+  erased: `belongs to a person who was erased since the backup, and is left out. ${UNDO}`,
   lost: 'was lost before this backup, in whole or in part. Restore it from an earlier one',
   incomplete:
     'has messages that this backup left in Postgres. Restore the backup and its dump of Postgres as a separate cluster, take a new backup of that, and restore from the new one (docs/undo.md)',
@@ -38,6 +46,9 @@ const PROBLEMS: Readonly<Record<Exclude<Outcome, 'restored'>, string>> = {
 interface RestoreOptions {
   readonly client: Client;
   readonly folder: Folder;
+  readonly server: ServerCode;
+  /** Of the cluster, if the node knows it yet. */
+  readonly commandFormat: number | undefined;
   readonly selection: Selection;
   /** Of the only selected conversation. */
   readonly newId: string | undefined;
@@ -49,14 +60,18 @@ interface RestoreOptions {
 export class ContextsRestore {
   readonly #options: RestoreOptions;
   readonly #run = randomInt(2 ** 47);
-  readonly #counts = { restored: 0, exists: 0, failed: 0 };
+  readonly #counts = { restored: 0, exists: 0, failed: 0, erased: 0, redacted: 0 };
+  readonly #erased: ErasedPeople | null;
   readonly #progress: Progress;
   #notedAt = -Infinity;
   #hasFailed = false;
 
   constructor(options: RestoreOptions) {
     this.#options = options;
-    this.#progress = new Progress('Restoring', 2 * groupsOf(options.selection).length);
+    const { client, server, selection, commandFormat = COMMAND_FORMAT } = options;
+    const hasRegister = hasRule(commandFormat, 'erasedPeople');
+    this.#erased = hasRegister ? new ErasedPeople(client, server, selection) : null;
+    this.#progress = new Progress('Restoring', 2 * groupsOf(selection).length);
   }
 
   /** Throws CliError, RestoreError and FastpacaError. */
@@ -68,6 +83,7 @@ export class ContextsRestore {
         this.#progress.add(1);
       }
       await this.#assertWanted();
+      await this.#erased?.begin();
       await inTurns(groupsOf(selection), GROUPS_AT_ONCE, async (group) => {
         if (this.#hasFailed) return;
         for await (const page of savedContexts(folder, group, selection)) {
@@ -75,6 +91,7 @@ export class ContextsRestore {
         }
         this.#progress.add(1);
       });
+      await this.#erased?.forgetUndone(folder);
     } catch (error) {
       this.#hasFailed = true;
       throw error;
@@ -90,7 +107,7 @@ export class ContextsRestore {
     const found = new Set<string>();
     for (const group of groupsOf(selection)) {
       for await (const page of savedContexts(folder, group, selection)) {
-        for (const { id } of page.values()) found.add(id);
+        for (const { id } of page) found.add(id);
       }
     }
     const missing = [...(selection.ids ?? [])].filter((id) => !found.has(id));
@@ -108,40 +125,35 @@ export class ContextsRestore {
     await confirm([...found], `Restore ${what}? Those that exist stay as they are.`);
   }
 
-  /** A group's file is sorted by table, so the rows of its conversations come interleaved. */
-  async #restorePage(group: number, page: ReadonlyMap<string, SavedContext>): Promise<void> {
-    const { folder } = this.#options;
-    const uploads = new Map<string, Upload>();
-    for (const [context, saved] of page) {
-      const needsArchive = isCold(saved.header) || trimmedRanges(saved.header).length > 0;
-      if (folder.lost.has(context) || saved.header.lost !== undefined) this.#report(saved, 'lost');
-      else if (folder.hasArchivedMessages || !needsArchive)
-        uploads.set(context, this.#uploadOf(context, saved));
+  async #restorePage(group: number, page: readonly SelectedContext[]): Promise<void> {
+    const { folder, server } = this.#options;
+    const whole: SavedContext[] = [];
+    const authors = await tableOf(folder, group, 'author');
+    for (const selected of page) {
+      const { context, header } = selected;
+      const saved = { ...selected, authors: authors.of(context) };
+      const needsArchive = isCold(header) || trimmedRanges(header).length > 0;
+      if (folder.lost.has(context) || header.lost !== undefined) this.#report(saved, 'lost');
+      else if (folder.hasArchivedMessages || !needsArchive) whole.push(saved);
       else this.#report(saved, 'incomplete');
     }
-    const each = (work: (upload: Upload) => Promise<void>): Promise<void> =>
-      inTurns([...uploads.values()], UPLOADS_AT_ONCE, async (upload) => {
-        if (!this.#hasFailed) await work(upload);
-      });
-    let bytes = 0;
-    for await (const row of folder.rows(group)) {
-      if (this.#hasFailed) return;
-      const upload = uploads.get(row.context);
-      if (upload === undefined) continue;
-      bytes -= upload.bytes;
-      await upload.add(row);
-      bytes += upload.bytes;
-      if (bytes < WAITING_BYTES_MAX) continue;
-      await each((one) => one.flush());
-      bytes = 0;
-    }
-    await each(async (upload) => this.#report(upload.saved, await upload.finish()));
+    await new PageRestore({
+      folder,
+      group,
+      erased: this.#erased,
+      eraseOffline: server.eraseOffline,
+      uploadOf: (saved) => this.#uploadOf(saved),
+      report: (saved, outcome) => this.#report(saved, outcome),
+      hasFailed: () => this.#hasFailed,
+    }).run(whole);
   }
 
-  #uploadOf(context: string, saved: SavedContext): Upload {
+  #uploadOf(saved: Restorable): Upload {
     const { client, folder, selection, newId: id = saved.id } = this.#options;
     const { cluster_id: cluster, started_at: time } = folder.manifest;
-    const source = createHash('sha256').update(`${cluster} ${time} ${context}`).digest('base64url');
+    // Redacted rows must not mix with those of any other attempt.
+    const name = saved.redacted ? randomUUID() : `${cluster} ${time} ${saved.context}`;
+    const source = createHash('sha256').update(name).digest('base64url');
     const names = { id, tenant: selection.tenant || undefined, source, run: this.#run };
     return new Upload(saved, { client, names, onPurging: () => this.#noteWaiting(id) });
   }
@@ -154,33 +166,53 @@ export class ContextsRestore {
     );
   }
 
-  #report({ id: savedId, header }: SavedContext, outcome: Outcome): void {
+  #report({ id: savedId, header, redacted }: Restorable, outcome: Outcome): void {
     const { selection, newId: id = savedId, isJson } = this.#options;
     const isAlone = selection.ids?.size === 1;
     const messages = header.lastSeq - header.removedCount;
-    // One that was saved as deleted is restored as deleted, and a second run meets it so.
-    const isThere = outcome === 'exists' || (outcome === 'deleted' && header.status !== 'active');
-    const unrestored = isThere && selection.ids === null ? 'exists' : 'failed';
-    this.#counts[outcome === 'restored' ? outcome : unrestored]++;
+    const leftOut = outcome === 'restored' ? redacted : undefined;
+    this.#counts[this.#countOf(outcome, header)]++;
+    if (leftOut) this.#counts.redacted++;
     this.#progress.clear();
-    if (isJson) printJson({ id, status: outcome, message_count: messages });
+    const line = { id, status: outcome, message_count: messages };
+    if (isJson) printJson({ ...line, ...(leftOut && { erased_count: leftOut.messages }) });
     if (outcome !== 'restored') {
-      const problem = `${quotedId(outcome === 'incomplete' || outcome === 'lost' ? savedId : id)} ${PROBLEMS[outcome]}`;
+      const problem = `${quotedId(OF_THE_BACKUP.has(outcome) ? savedId : id)} ${PROBLEMS[outcome]}`;
       if (isAlone) throw new CliError(ExitCode.refused, problem);
       return note(problem);
+    }
+    if (leftOut?.hasLeftovers) {
+      note(`${quotedId(id)} may still have words of an erased person, as after her erasure`);
     }
     if (isJson) return;
     const state =
       header.status === 'active' ? '' : " It was deleted then; 'fastpaca undelete' opens it.";
-    print(`${id} is restored, with ${counted(messages, 'message')}.${state}`);
+    const without = leftOut
+      ? ` Left out ${counted(leftOut.messages, 'message')} of people who were erased since.`
+      : '';
+    print(`${id} is restored, with ${counted(messages, 'message')}.${without}${state}`);
+  }
+
+  /** A conversation that the caller has named by its id counts as failed unless it returns. */
+  #countOf(outcome: Outcome, { status }: SavedContext['header']) {
+    if (outcome === 'restored') return outcome;
+    if (this.#options.selection.ids !== null) return 'failed';
+    if (outcome === 'erased') return outcome;
+    // One that was saved as deleted is restored as deleted, and a second run meets it so.
+    const isThere = outcome === 'exists' || (outcome === 'deleted' && status !== 'active');
+    return isThere ? 'exists' : 'failed';
   }
 
   #conclude(): void {
     const { folder, isJson } = this.#options;
-    const { restored, exists, failed } = this.#counts;
+    const { restored, exists, failed, erased, redacted } = this.#counts;
     const left = exists === 0 ? '' : ` Left ${counted(exists, 'existing one')} unchanged.`;
     const from = `the backup of ${folder.manifest.started_at}`;
     if (!isJson) print(`Restored ${counted(restored, 'conversation')} from ${from}.${left}`);
+    if (!isJson && erased + redacted > 0) {
+      const what = `${counted(erased, 'conversation')} of erased people, and their part of ${redacted} more`;
+      print(`Left out ${what}. ${UNDO}.`);
+    }
     if (failed === 0) return;
     const problem = `${counted(failed, 'conversation')} could not be restored: see the notes above`;
     throw new CliError(ExitCode.refused, problem);

@@ -20,6 +20,7 @@ import {
 /** Settings and headers in memory for one group. With more, its file is read several times. */
 const PAGE_BYTES = 8 * 1024 * 1024;
 const CONTEXT_BYTES = 1024;
+const NO_ROWS: Pick<Rows, 'get'> = { get: () => undefined };
 
 /** BackupFolder of src/admin/backup-folder.ts. Its methods throw RestoreError. */
 export interface Folder {
@@ -33,6 +34,20 @@ export interface Folder {
   readonly lost: ReadonlyMap<string, unknown>;
   verify(group: number): Promise<void>;
   rows(group: number): AsyncIterable<StoredRow>;
+  table(group: number, name: StoredRow['table']): AsyncIterable<StoredRow>;
+  skippingLostVersions(header: ContextHeader): ContextHeader;
+}
+
+/** The module src/admin/backup-entry.ts. */
+export interface ServerCode {
+  readonly BackupFolder: { open(path: string): Promise<Folder> };
+  readonly personDigest: (tenant: string, person: string) => string;
+  readonly eraseOffline: (erasure: {
+    readonly context: string;
+    readonly rows: Iterable<StoredRow>;
+    readonly people: readonly string[];
+    readonly stampMs: number;
+  }) => Promise<{ readonly rows: readonly StoredRow[]; readonly hasLeftovers: boolean } | null>;
 }
 
 export interface Selection {
@@ -46,7 +61,9 @@ export interface Selection {
   readonly metadata: Readonly<Record<string, string>>;
 }
 
-export interface SavedContext {
+export interface SelectedContext {
+  /** The stored id. */
+  readonly context: string;
   /** Without the tenant. */
   readonly id: string;
   readonly header: ContextHeader;
@@ -54,21 +71,26 @@ export interface SavedContext {
   readonly rows: { readonly header: Uint8Array; readonly config: Uint8Array };
 }
 
+export interface SavedContext extends SelectedContext {
+  /** Its rows of the table `author`. */
+  readonly authors: readonly StoredRow[];
+}
+
 export function groupsOf({ tenant, ids }: Selection): number[] {
   if (ids === null) return Array.from({ length: GROUP_COUNT }, (_, group) => group);
   return [...new Set([...ids].map((id) => groupOf(storedId(tenant, id))))];
 }
 
-/** The selected contexts of a group by their stored ids, in pages. */
+/** The selected contexts of a group, in pages. */
 export async function* savedContexts(
   folder: Folder,
   group: number,
   selection: Selection,
-): AsyncGenerator<ReadonlyMap<string, SavedContext>> {
-  const authors = await authorRows(selection.user === undefined ? [] : folder.rows(group));
+): AsyncGenerator<readonly SelectedContext[]> {
+  const authors = selection.user === undefined ? NO_ROWS : await tableOf(folder, group, 'author');
   for (let skip = 0, hasMore = true; hasMore;) {
     const configs = new Map<string, Uint8Array>();
-    const page = new Map<string, SavedContext>();
+    const page: SelectedContext[] = [];
     let [seen, bytes] = [0, 0];
     for await (const { table, context, value } of folder.rows(group)) {
       if (table === 'config') {
@@ -85,24 +107,24 @@ export async function* savedContexts(
       const header = decodeHeader(stored) ?? undefined;
       if (!isVisible(header)) continue;
       const hot = header.cold === undefined ? stored : encodeHeader(unarchivedHeader(header));
-      page.set(context, { id: plainId(context), header, rows: { header: hot, config } });
+      page.push({ context, id: plainId(context), header, rows: { header: hot, config } });
     }
     skip += configs.size;
     hasMore = skip < seen;
-    if (page.size > 0) yield page;
+    if (page.length > 0) yield page;
   }
 }
 
-/** The table `author`, which comes after the settings in a group's file. */
-async function authorRows(
-  rows: AsyncIterable<StoredRow> | Iterable<StoredRow>,
-): Promise<Pick<Rows, 'get'>> {
-  const found = new Map<string, Uint8Array>();
-  for await (const { table, context, key, value } of rows) {
-    if (table !== 'author') continue;
-    found.set(JSON.stringify([table, context, key]), Uint8Array.from(value));
+/** One table of a group, in memory. */
+export async function tableOf(folder: Folder, group: number, name: StoredRow['table']) {
+  const contexts = new Map<string, Map<StoredRow['key'], StoredRow>>();
+  for await (const row of folder.table(group, name)) {
+    const rows = contexts.get(row.context) ?? new Map<StoredRow['key'], StoredRow>();
+    contexts.set(row.context, rows.set(row.key, { ...row, value: Uint8Array.from(row.value) }));
   }
-  return { get: (table, context, key) => found.get(JSON.stringify([table, context, key])) };
+  const get: Rows['get'] = (table, context, key) =>
+    table === name ? contexts.get(context)?.get(key)?.value : undefined;
+  return { get, of: (context: string) => [...(contexts.get(context)?.values() ?? [])] };
 }
 
 function isSelected(

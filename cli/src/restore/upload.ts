@@ -1,10 +1,15 @@
 /** Sends the rows of one saved conversation to POST /v1/cluster/restore, a step at a time. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { FastpacaError, type Client, type ErrorCode } from '../../../sdk/src/index.ts';
-import { decodeTracedAuthor, RESTORE_ROWS_MAX } from '../../../src/contexts/index.ts';
+import {
+  decodeTracedAuthor,
+  RESTORE_ROWS_MAX,
+  tracedAuthorRow,
+} from '../../../src/contexts/index.ts';
 import { RESTORED_TABLES, type StoredRow } from '../../../src/contexts/index.ts';
 import type { SavedContext } from './saved-contexts.ts';
 
+const PATH = '/cluster/restore';
 /** A larger row is a step of its own. */
 const STEP_BYTES = 512 * 1024;
 /** Of a row in memory, beside its key and value. */
@@ -45,6 +50,24 @@ export class Upload {
     this.#to = to;
   }
 
+  /** False once the cluster has refused or completed it. */
+  get isOpen(): boolean {
+    return this.#result === null;
+  }
+
+  /** Sends the settings and the authors, by which a person's erasure finds the conversation. */
+  async claim(): Promise<void> {
+    for (const row of this.saved.authors)
+      await this.add({ ...row, value: tracedAuthorRow(row.value) });
+    await this.#send(undefined);
+  }
+
+  /** The first step of another source makes the cluster purge what this one has sent. */
+  async abandon(): Promise<void> {
+    const body = { ...this.#to.names, source: 'abandoned', first: true, rows: [] };
+    await this.#to.client.request({ method: 'POST', path: PATH, body }).catch(refusalOf);
+  }
+
   async add({ table, key, value }: StoredRow): Promise<void> {
     if (table === 'purging') this.#erasures = base64Of(value);
     if (this.#result !== null || RESTORED_TABLES[table] === undefined) return;
@@ -80,8 +103,7 @@ export class Upload {
     try {
       while (this.#result === null && (await this.#isPurging(step))) await this.#awaitPurge();
     } catch (error) {
-      const result = error instanceof FastpacaError ? REFUSALS[error.code] : undefined;
-      if (result === undefined) throw error;
+      const result = refusalOf(error);
       this.#result = step.first ? result : 'interrupted';
     }
   }
@@ -101,11 +123,18 @@ export class Upload {
     // An erasure by metadata finds an unfinished restore by its settings.
     const config = step.first ? base64Of(this.saved.rows.config) : undefined;
     const body = { ...this.#to.names, ...step, config };
-    const call = { method: 'POST', path: '/cluster/restore', body } as const;
+    const call = { method: 'POST', path: PATH, body } as const;
     const { status } = await this.#to.client.request<{ status: string }>(call);
     if (status === 'restored') this.#result = status;
     return status === 'purging';
   }
+}
+
+/** Throws any other error. */
+function refusalOf(error: unknown): Result {
+  const result = error instanceof FastpacaError ? REFUSALS[error.code] : undefined;
+  if (result === undefined) throw error;
+  return result;
 }
 
 function base64Of({ buffer, byteOffset, length }: Uint8Array): string {

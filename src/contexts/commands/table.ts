@@ -50,6 +50,7 @@ import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
 import { eraseAuthor, purgeOwned, setFence } from './people/erase-person.ts';
 import { forgetDepartures, noteDepartures } from './people/note-departures.ts';
+import { noteErasure, undoErasure } from './people/note-erasure.ts';
 import { notePeople, repeatHistory } from './people/note-people.ts';
 import { cancelCopy, purge, purgeDone, purgeIdle, purgeStep } from './purge.ts';
 import { put } from './put.ts';
@@ -435,6 +436,10 @@ const COMMANDS: { readonly [T in Command['type']]: Row<CommandOf<T> & Command> }
   forget: { kind: 'simple', cold: thawFirst, needs: ONLY_PURGED, run: forget, followedBy: SIMPLE },
   /** Refuses the writes that began before an erasure. */
   fence: { kind: 'group', run: setFence },
+  /** Remembers that a person was erased, for later restores. */
+  note_erasure: { kind: 'group', run: noteErasure },
+  /** Forgets an erasure that a restore has undone. */
+  undo_erasure: { kind: 'group', run: undoErasure },
   /** Drops the departures from a context that no cursor of the feed needs any more. */
   forget_departures: { kind: 'group', run: forgetDepartures },
 

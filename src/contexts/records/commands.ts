@@ -16,6 +16,7 @@ import { CONFIG, FORKED_FROM, LOST_PART, RULES, SETTINGS } from './context-recor
 import { hasRule } from './format-rules.ts';
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
+import { PAST_ERASURE } from './people/erased-people.ts';
 import { LOG_POINT, SUMMARISE_COMMAND } from './summary.ts';
 import { ERASED_TABLES, IMAGE_TABLES } from './tables.ts';
 import type { RowKey } from './tables.ts';
@@ -302,6 +303,10 @@ const COMMANDS = {
   repeat_history: record({ lastSeq: UINT }),
   /** Drops the departures that no cursor of the feed needs any more. Needs ROOM_FORMAT. */
   forget_departures: record({}),
+  /** Enters a person in the register of people/erased-people.ts. These two have the context '', and need CHOICE_FORMAT. */
+  note_erasure: record({ digest: STRING, scope: list(UINT) }),
+  /** Replaces the person's erasures up to `upToMs` by `kept`. */
+  undo_erasure: record({ digest: STRING, upToMs: UINT, kept: list(PAST_ERASURE) }),
 } as const;
 
 /** The request behind a client's command. Only a cluster in POSITION_FORMAT gets it, whatever the command's own format. */

@@ -140,6 +140,8 @@ const FIRST_FORMAT = {
 
   /** Leaders keep to the fences that they have proposed, so an erasure needs only the final one. */
   singleFence: CHOICE_FORMAT,
+  /** The cluster keeps a register of erased people (people/erased-people.ts). */
+  erasedPeople: CHOICE_FORMAT,
   /**
    * The `put` within a model call follows the call's format. Before, it followed CALL_FORMAT, and so
    * did not record that the default budget was chosen (commands/put.ts).

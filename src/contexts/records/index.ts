@@ -51,12 +51,21 @@ export {
   decodeTracedAuthor,
   personInKey,
   readAuthor,
+  tracedAuthorRow,
   tracesOf,
 } from './people/authors.ts';
 export { shareOf, type Share } from './people/what-an-erasure-takes.ts';
 export { departedHashes, hasOutdatedDepartures } from './people/departures.ts';
 export { leftoversTerm } from './people/leftovers.ts';
 export {
+  DIGESTS_MAX,
+  ERASED_PEOPLE_GROUP,
+  type PastErasure,
+  pastErasures,
+  SCOPES_MAX,
+} from './people/erased-people.ts';
+export {
+  contextHashes,
   type Fence,
   filterHashes,
   isFenced,

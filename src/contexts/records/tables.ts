@@ -45,7 +45,7 @@ export type Table =
   | 'erased' // key ''. The messages whose erasure is complete (erasures.ts)
   | 'author' // key the id of a person as JSON. She has written here (people/authors.ts). Or a mark of her erasure (people/leftovers.ts)
   | 'departed' // key ''. Hashes of the people whose listings it has left lately (people/departures.ts)
-  | 'fence' // the context is '', the key a bucket or ''. Recent erasures by person or filter (people/erasure-fences.ts)
+  | 'fence' // the context is '', the key a bucket or ''. Recent erasures by person or filter (people/erasure-fences.ts). Or the key has the digest of an erased person (people/erased-people.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;
 

@@ -3,6 +3,8 @@ import type { FastifyRequest } from 'fastify';
 import { archiveChoiceOf } from '../../base/backup-stream.ts';
 import { isObject } from '../../base/json.ts';
 import { closed, invalid } from '../../base/validation.ts';
+import { DIGEST_LENGTH } from '../../catalog/index.ts';
+import { DIGESTS_MAX, SCOPES_MAX } from '../../contexts/index.ts';
 import { parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { exposureOf } from '../../config/exposure.ts';
@@ -167,6 +169,79 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
 function groupIn({ group }: { readonly group: unknown }): number {
   if (!/^\d{1,9}$/.test(String(group))) throw invalid('group', 'The group in the path must be a number.');
   return Number(group);
+}
+
+/** The rights of a restore. */
+const RESTORERS = { on: 'cluster', rights: ['admin', 'write'] } as const;
+/** More than the hashes of a prefix and of all fields that one filter can name. */
+const HASHES_MAX = 256;
+const EXAMPLE = 'A'.repeat(DIGEST_LENGTH);
+
+const DIGEST = {
+  type: 'string',
+  pattern: `^[A-Za-z0-9_-]{${DIGEST_LENGTH}}$`,
+  description: 'Of a tenant and a user id.',
+} as const;
+const TIME = { type: 'integer', minimum: 0, maximum: 2 ** 48 } as const;
+const ERASURE = {
+  at_ms: TIME,
+  scope: {
+    type: 'array',
+    maxItems: HASHES_MAX,
+    items: { type: 'integer', minimum: 0, maximum: 2 ** 32 - 1 },
+    description: 'Hashes of the prefix and the metadata to which the erasure was limited.',
+  },
+} as const;
+const FIND_BODY = {
+  ...closed({ digests: { type: 'array', maxItems: DIGESTS_MAX, items: DIGEST } }),
+  examples: [{ digests: [EXAMPLE] }],
+} as const;
+const UNDO_BODY = {
+  ...closed({
+    digest: DIGEST,
+    up_to_ms: TIME,
+    kept: { type: 'array', maxItems: 2 * SCOPES_MAX, items: closed(ERASURE) },
+  }),
+  examples: [{ digest: EXAMPLE, up_to_ms: 0, kept: [] }],
+} as const;
+
+/** The calls by which `fastpaca restore` reads the register of erased people, and undoes an entry. */
+export function mountErasedPeopleRoutes(api: Api, deps: ApiRouteDeps): void {
+  const { erasedPeople, sender, config } = deps;
+  const find = operation({
+    call: { name: 'restoreFindErasures', ...RESTORERS },
+    tag: 'cluster',
+    summary: 'Tell which of these people were erased, and when',
+    description: '`fastpaca restore` leaves out what they wrote before.',
+    body: FIND_BODY,
+    success: {
+      200: closed({ erasures: { type: 'array', items: closed({ digest: DIGEST, ...ERASURE }) } }),
+    },
+    errors: ['timeout'],
+  });
+  api.post('/cluster/restore/erasures', { schema: find }, async (request, reply) => {
+    const { digests } = parseFields(bodyOf(request), FIND_BODY, config.depthMax).fields;
+    const found = await erasedPeople.find(digests);
+    const erasures = found.map(({ digest, atMs, scope }) => ({ digest, at_ms: atMs, scope }));
+    return sender.sendValue(reply, 200, { erasures });
+  });
+
+  const undo = operation({
+    call: { name: 'restoreUndoErasure', ...RESTORERS },
+    tag: 'cluster',
+    summary: 'Forget that a person was erased',
+    description:
+      'Replaces her erasures up to `up_to_ms` by `kept`. `fastpaca restore --user` ends with it.',
+    body: UNDO_BODY,
+    success: { 204: null },
+    errors: ['timeout'],
+  });
+  api.post('/cluster/restore/undo', { schema: undo }, async (request, reply) => {
+    const { fields } = parseFields(bodyOf(request), UNDO_BODY, config.depthMax);
+    const kept = fields.kept.map(({ at_ms: atMs, scope }) => ({ atMs, scope }));
+    await erasedPeople.undo({ digest: fields.digest, upToMs: fields.up_to_ms, kept });
+    return sender.sendEmpty(reply, 204);
+  });
 }
 
 /** For people who open the address of a node, and for programs that do not know it. Needs no key, so it tells nothing about this node. */

@@ -283,7 +283,8 @@ export class History {
 
   /** Adds the origin and the incarnation. */
   #withRequest({ dice, person, nowMs, header }: Scene, command: Command): Command {
-    const hasOrigin = this.#format >= 9 && WITH_ORIGIN.has(command.type) && dice.chance(0.95);
+    const hasOrigin =
+      this.#format >= 9 && WITH_ORIGIN.has(command.type as Type) && dice.chance(0.95);
     const beganAt = dice.chance(0.05) ? nowMs - DAY_MS : nowMs;
     const incarnation = dice.chance(0.9) ? released.incarnationOf(header) : 1;
     return {
@@ -327,7 +328,7 @@ export class History {
     }
     tally.entries++;
     if (reply.ok) tally.acceptedEntries++;
-    if (reply.ok && writes.length > 0) tally.effective.add(command.type);
+    if (reply.ok && writes.length > 0) tally.effective.add(command.type as Type);
     for (const state of states) tally.tried.add(`${command.type} in ${state}`);
     return reply;
   }

@@ -12,7 +12,8 @@ import type {
 import type { Dice } from '../../providers/simulation/dice.ts';
 import { released } from './release.ts';
 
-export type Type = Command['type'];
+/** Without the commands that the release cannot decode. */
+export type Type = Exclude<Command['type'], 'note_erasure' | 'undo_erasure'>;
 export type Maker = (scene: Scene) => Command;
 
 /** Choices that hold for a whole history, so that rare features meet often in some histories. */

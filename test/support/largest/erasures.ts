@@ -6,9 +6,11 @@ import {
   ERASED_AT_ONCE,
   erasedRow,
   newestFence,
+  pastErasures,
   PURGE_STEP_ROWS_MAX,
   readAuthor,
   RESERVED_MS,
+  SCOPES_MAX,
   type RowKey,
   type Table,
 } from '../../../src/contexts/index.ts';
@@ -188,6 +190,26 @@ async function erasesAuthor(stage: Stage): Promise<void> {
 export const ERASED_AUTHORS: Case[] = [ROOM, WHOLE].map((conversation) =>
   on(conversation, 'the last step, after most pending erasures', erasesAuthor),
 );
+
+const widestScope = (first: number): number[] => times(256, (i) => first + i);
+
+export const NOTED_ERASURES: Case[] = [
+  on(CHAT, 'after most erasures of her', async (stage) => {
+    const note = (i: number) =>
+      ({ type: 'note_erasure', context: '', digest: 'ada', scope: widestScope(i) }) as const;
+    for (let i = 0; i < SCOPES_MAX; i++) stage.run(note(i));
+    await stage.measure(note(SCOPES_MAX));
+    assert.deepEqual(pastErasures(stage.rows, 'ada')[0]?.scope, widestScope(1));
+  }),
+];
+
+export const UNDONE_ERASURES: Case[] = [
+  on(CHAT, 'that keeps most erasures', async (stage) => {
+    const kept = times(2 * SCOPES_MAX, (i) => ({ atMs: i, scope: widestScope(i) }));
+    await stage.measure({ type: 'undo_erasure', context: '', digest: 'ada', upToMs: 0, kept });
+    assert.equal(pastErasures(stage.rows, 'ada').length, SCOPES_MAX);
+  }),
+];
 
 export const FENCES: Case[] = [
   on(CHAT, 'after 5,000 erasures in a day', async (stage) => {

@@ -84,6 +84,8 @@ const LARGEST: Readonly<Record<Command['type'], readonly Case[]>> = {
   erase_done: erasures.COMPLETE_ERASURES,
   erase_author: erasures.ERASED_AUTHORS,
   fence: erasures.FENCES,
+  note_erasure: erasures.NOTED_ERASURES,
+  undo_erasure: erasures.UNDONE_ERASURES,
   purge: erasures.purges(() => ({ type: 'purge' })),
   expire: erasures.purges(() => ({ type: 'expire' }), { hasDrafts: false }),
   purge_idle: erasures.purges(({ nowMs }) => ({ type: 'purge_idle', updatedBefore: nowMs }), {

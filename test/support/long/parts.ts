@@ -75,6 +75,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cli/large-files',
       'cli/people',
       'cli/restore',
+      'cli/restore-erased',
       'cli/tenants',
       'cli/undo',
       'cli/why',

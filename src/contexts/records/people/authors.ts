@@ -79,6 +79,12 @@ export function decodeTracedAuthor(bytes: Uint8Array): Author | null {
   return author?.traces === undefined ? null : author;
 }
 
+/** An author row of any release, in the form that a restore copies. */
+export function tracedAuthorRow(bytes: Uint8Array): Uint8Array {
+  const author = AUTHOR_ROW.decode(bytes);
+  return author === null ? bytes : AUTHOR_ROW.encode({ ...author, traces: tracesOf(author) });
+}
+
 export function authorWrites(
   rows: Source,
   { context, person }: { readonly context: string; readonly person: string },

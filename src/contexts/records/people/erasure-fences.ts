@@ -123,13 +123,17 @@ function hashesOf(rows: Rows, command: Command): number[] {
   // Filter hashes matter only for a command that creates its context. If the context exists, the
   // erasure finds and purges it, and a purged context refuses late writes anyway.
   if (settings === null || rows.header(context) !== undefined) return people;
-  const terms = storedTerms(tenant, { metadataText: new Uint8Array(), ...settings });
+  return [...people, ...contextHashes(context, { metadataText: new Uint8Array(), ...settings })];
+}
+
+/** A filter matches the context if all its `filterHashes` are among these. */
+export function contextHashes(context: string, labels: Labels | null): number[] {
+  const tenant = tenantOf(context);
   const id = plainId(context);
   const prefixes = Array.from({ length: id.length + 1 }, (_, end) => id.slice(0, end));
   return [
-    ...people,
     ...prefixes.map((prefix) => prefixHash(storedId(tenant, prefix))),
-    ...Array.from(terms, termHash),
+    ...Array.from(storedTerms(tenant, labels), termHash),
   ];
 }
 
