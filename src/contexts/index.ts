@@ -22,7 +22,7 @@ export { needsTexts } from './window/cut-window.ts';
 export { tokensOf } from './window/shrink-results.ts';
 export { AGENT_TASK_SHARE, loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
 export { aheadTokens, dueRange } from './window/when-to-summarise.ts';
-export { hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
+export { coveredEnd, hasWholeReplacement, isCurrentRequest, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
 export type { Summarised } from './window/summary-ranges.ts';
 export { copyCommand } from './commands/fork-source.ts';
 export type { CopiedMessage, ForkQuery, ForkSource } from './commands/fork-source.ts';

@@ -2,7 +2,7 @@
 import { ApiError } from '../base/errors.ts';
 import type { Pacer } from './pacer.ts';
 import type { LruCache } from '../base/lru-cache.ts';
-import type { CallParts, Upstream } from '../models/index.ts';
+import type { CallParts, SummaryJob, Upstream } from '../models/index.ts';
 import type { Reads } from '../reads/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { Call, ModelCall } from './call.ts';
@@ -21,6 +21,8 @@ export interface GatewayParts extends CallParts {
   readonly later: (work: Promise<unknown>) => void;
   /** Reads windows that use recall by meaning. Absent if no embedding model is configured. */
   readonly windows?: Reads | undefined;
+  /** Writes the summaries of histories that differ from their logs. */
+  readonly summaries?: Pick<SummaryJob, 'offer'> | undefined;
   readonly sender: Sender;
   readonly pacer: Pacer;
   readonly omissions: OmissionMemory;

@@ -176,6 +176,7 @@ export class StoredCall {
     const report = await this.#reportOf(outcome, turn.attempts);
     const facts = turn.attempts.finish(outcome.response);
     const error = await storeEnd(this.#running.call.protocol, turn, { outcome, report, facts });
+    if (error === undefined) turn.offerSummary?.();
     await turn.attempts.refit(outcome);
     return error;
   }

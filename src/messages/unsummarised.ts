@@ -1,6 +1,6 @@
 /**
- * The reason why a program's requests can take no summary. The gateway writes it, the job of
- * summaries writes none while it stands, and the command line and the console show it.
+ * The reason why a program's requests can take no summary of the log. The gateway writes it, the
+ * job of summaries writes none while it stands, and the command line and the console show it.
  */
 import { isObject, type JsonObject } from '../base/json.ts';
 
@@ -10,7 +10,9 @@ export const UNSUMMARISED = 'fastpaca_unsummarised';
 export const UNSUMMARISED_REACH = 16;
 
 export const UNSUMMARISED_REASONS = {
-  changed: 'the program has dropped or changed earlier messages, which a summary could bring back',
+  /** Summaries are then made of the program's requests, and only those of the log end. */
+  changed: 'the program has changed or dropped earlier messages',
+  changing: 'the program keeps changing its history, so a new one would soon be outdated',
   new: 'the program has not continued this history yet',
   short: "the program's requests are well within the budget",
   uncut: 'the program\'s budget is "none", so no request is cut',

@@ -33,6 +33,8 @@ export { roughTokens } from './rough-tokens.ts';
 export { SHRINK, withoutQuotes, type Refusal, type TooLong } from './refusal.ts';
 export type { ModelSizes, SizeKey } from './model-sizes.ts';
 export { endingOf, type Ending } from './stop-reasons.ts';
+export { SentHistory } from './summaries/sent-history.ts';
+export type { SummaryJob } from './summaries/summary-job.ts';
 export { isTruncated, leastTokensIn } from './truncation.ts';
 export { isStoreFailure, UnbilledCalls, warnUnrecorded } from './unbilled-calls.ts';
 export { type UpstreamReport } from './upstream-check.ts';

@@ -146,6 +146,8 @@ export type ReadVerb =
   | { readonly verb: 'compactions'; readonly query: CompactionsQuery }
   /** The next piece of a summary, as the JSON of a Piece. */
   | { readonly verb: 'piece'; readonly query: PieceQuery }
+  /** The JSON of StoredSummaries. Needs CHOICE_FORMAT. */
+  | { readonly verb: 'summaries'; readonly query: SummariesQuery }
   | { readonly verb: 'costs'; readonly query: CostsQuery }
   /** A page of a person's messages, as the JSON of an AuthoredAnswer. */
   | { readonly verb: 'authored'; readonly query: AuthoredQuery }
@@ -201,6 +203,13 @@ export interface ReadResult {
   readonly drafts?: readonly OpenDraft[];
   /** Window reads with asValue: the body then has only the messages and the system prompt. */
   readonly fields?: WindowFields | undefined;
+}
+
+export interface SummariesQuery {
+  /** Looks up the source of a summary of the log, which may need archived messages. */
+  readonly readsReceipts: boolean;
+  /** Asks for the goal of this request's summary. Both are of the context with its question. */
+  readonly request?: { readonly version: number; readonly lastSeq: number };
 }
 
 export interface PieceQuery {

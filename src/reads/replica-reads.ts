@@ -12,6 +12,7 @@ import { openDrafts, renderDrafts } from './open-drafts.ts';
 import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type ChangeTimes, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextAbsent, messageNotFound, replyError } from '../queries/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { linesAnswer } from './recall-need.ts';
+import { summariesAnswer } from './stored-summaries.ts';
 import { pieceAnswer } from './summary-piece.ts';
 import { compactionsAnswer, explainAnswer, hasNewMarks, NO_ANSWER, windowAnswer } from './windows.ts';
 
@@ -64,6 +65,8 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(compactionsAnswer(rows, id, verb.query));
     case 'piece':
       return plain(pieceAnswer({ rows: new TieredRows(rows, fetched), context: id, header, config }, verb.query));
+    case 'summaries':
+      return plain(summariesAnswer({ rows: new TieredRows(rows, fetched), context: id, header, config }, verb.query));
     case 'costs':
       return plain(costsAnswer(rows, id, verb.query));
     case 'authored':

@@ -58,16 +58,19 @@ export interface PieceMessage extends JsonObject {
   readonly parts: readonly JsonObject[];
 }
 
-export interface Piece extends PieceTexts {
+export interface Piece extends PieceTexts, PieceSettings {
   readonly range: PieceRange & { readonly incarnation: number };
   /** Empty if the piece needs no text. */
   readonly messages: readonly PieceMessage[];
   /** Counted tokens of the new messages. */
   readonly tokens: number;
   readonly hasFiles: boolean;
+}
+
+export interface PieceSettings {
   readonly instructions: string;
   /** A context's own instructions may ask for a summary that drops most facts. */
-  readonly hasOwnInstructions?: boolean;
+  readonly hasOwnInstructions?: boolean | undefined;
   /** Counted tokens at which a summary is cut off. Under `manual` it is only advice. */
   readonly summaryTokens: number;
   /** Of the context. */
@@ -96,10 +99,7 @@ export function pieceAnswer(target: Summarised, query: PieceQuery): Buffer {
     range: { version, from, to, isLast: !isBefore(to, end), incarnation: incarnationOf(header) },
     messages: [...earlier.map((row) => reader.parse(null, row)), ...reader.messages],
     tokens: reader.tokens,
-    instructions: config.policy.summary?.instructions || DEFAULT_INSTRUCTIONS,
-    hasOwnInstructions: Boolean(config.policy.summary?.instructions),
-    summaryTokens: summaryTokensMax(target),
-    model: config.model,
+    ...settingsOf(target),
   };
   let hasFiles = false;
   const json = JSON.stringify(piece, (key, value: unknown) => {
@@ -111,6 +111,16 @@ export function pieceAnswer(target: Summarised, query: PieceQuery): Buffer {
   const summary = summaryText(earlier.map((row) => reader.parseForText(row)));
   const rest = JSON.stringify({ hasFiles, summary, transcript: reader.transcript() });
   return Buffer.from(`${json.slice(0, -1)},${rest.slice(1)}`);
+}
+
+export function settingsOf(target: Summarised): PieceSettings {
+  const { policy, model } = target.config;
+  return {
+    instructions: policy.summary?.instructions || DEFAULT_INSTRUCTIONS,
+    hasOwnInstructions: Boolean(policy.summary?.instructions),
+    summaryTokens: summaryTokensMax(target),
+    model,
+  };
 }
 
 /** A client's replacement may have any messages. Their day is that of the compaction. */
@@ -129,14 +139,27 @@ function isFile(value: unknown): boolean {
   return /^data:[^,]{0,256};base64,/.test(value) || !/[^\w+/=-]/.test(value);
 }
 
-/** The summary so far. Before the first, that is a client's replacement without its system prompt. */
-function earlierRows({ rows, context, header }: Summarised): MessageRow[] {
-  const { window, version, updatedAt: stampMs } = header;
+/** The summary that waits for the next cut. */
+export function nextRow({ rows, context, header }: Summarised): MessageRow | null {
+  const { version, updatedAt: stampMs } = header;
   const message = header.summary?.next && NEXT_SUMMARY_ROW.decode(rows.get('summary', context, ''));
   const stored = { version, stampMs, links: [], windowTokens: 0, windowCount: 0 };
-  if (message) return [messageRow(encodeMessageRow(message, stored))];
+  return message ? messageRow(encodeMessageRow(message, stored)) : null;
+}
+
+/** The summary in the window. */
+export function shownRow({ rows, context, header: { window } }: Summarised): MessageRow | null {
+  if (window.summary === undefined) return null;
+  return messageRow(storedRow(rows, context, 'replacement', summaryKey(window.summary)));
+}
+
+/** The summary so far. Before the first, that is a client's replacement without its system prompt. */
+function earlierRows(target: Summarised): MessageRow[] {
+  const summary = nextRow(target) ?? shownRow(target);
+  if (summary !== null) return [summary];
+  const { rows, context, header } = target;
+  const { window } = header;
   const rowAt = (key: number) => messageRow(storedRow(rows, context, 'replacement', key));
-  if (window.summary !== undefined) return [rowAt(summaryKey(window.summary))];
   const all = hasWholeReplacement(window) ? replacementPlaces(window).map((at) => rowAt(-at)) : [];
   const first = all.findIndex(({ roleKind }) => roleKind !== RoleKind.system);
   return first === -1 ? [] : all.slice(first);

@@ -6,12 +6,14 @@
 import { randomBytes } from 'node:crypto';
 import { ApiError } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
+import type { JsonObject } from '../base/json.ts';
 import { closed, invalid, type ValueOf } from '../base/validation.ts';
 import {
   CLAIM_TOKEN_BYTES,
   CLAIM_TTL_SECONDS_MAX,
   decodeCommand,
   encodeCommand,
+  hasRule,
   LIFE_FORMAT,
   type Command,
   type ContextConfig,
@@ -19,7 +21,7 @@ import {
   type Reply,
 } from '../contexts/index.ts';
 import { CLAIM_BODY, decodeClaimToken, unpackCommand, type MadeCommand } from '../ingest/index.ts';
-import { type PieceQuery, accepted, toJson } from '../queries/index.ts';
+import { type PieceQuery, type SummariesQuery, accepted, toJson } from '../queries/index.ts';
 import {
   type ContextReads,
   headOf,
@@ -29,7 +31,9 @@ import {
   promptOf,
   withHeading,
   type Density,
+  type StoredSummaries,
 } from '../reads/index.ts';
+import type { Reading } from './typed-reads.ts';
 
 /** Characters of the summary so far, and of the new messages, whose tokens are counted. */
 const SAMPLE_CHARS = 1500;
@@ -74,6 +78,7 @@ export const SUMMARY_BODY = {
 
 interface SummariesOptions {
   readonly reads: ContextReads;
+  readonly commandFormat: () => number | Promise<number>;
   readonly propose: (command: Command) => Promise<Reply>;
   /** Encodes the body of a compaction, with the tokenizer of the context. */
   readonly prepare: (id: string, body: Buffer, client: ClientName) => Promise<Prepared>;
@@ -102,6 +107,18 @@ export class Summaries {
     return null;
   }
 
+  /** Null while the cluster's format has no summaries of requests. */
+  async stored(
+    id: string,
+    query: SummariesQuery,
+    { freshness, client }: Pick<Reading, 'freshness' | 'client'>,
+  ): Promise<StoredSummaries | null> {
+    const { reads, commandFormat } = this.#options;
+    if (!hasRule(await commandFormat(), 'summariesOfRequests')) return null;
+    const { body } = await reads.read(id, { verb: 'summaries', query }, freshness, client);
+    return JSON.parse(body.toString());
+  }
+
   /** Measures the piece's own text, because a word of Polish takes twice the tokens of an English one. */
   async density(id: string, { summary, transcript }: Piece, client: ClientName): Promise<Density> {
     const middle = Math.max(0, (transcript.length - SAMPLE_CHARS) >> 1);
@@ -117,7 +134,9 @@ export class Summaries {
 
   /** False if the piece is out of date. */
   async store(id: string, piece: HeldPiece, text: string, client: ClientName): Promise<boolean> {
-    const message = await this.#messageOf(id, text, piece.summaryTokens, client);
+    const made = await this.#messageOf(id, text, piece.summaryTokens, client);
+    const metadataText = piece.metadata && Buffer.from(JSON.stringify(piece.metadata));
+    const message = { ...made, metadataText: metadataText ?? made.metadataText };
     const command = { type: 'summarise', context: id, ...piece.range, message } as const;
     const reply = await this.#options.propose(command);
     if (!reply.ok && reply.code === 'invalid_command') throw unknownPiece();
@@ -175,7 +194,8 @@ export class Summaries {
   }
 }
 
-type HeldPiece = Pick<Piece, 'range' | 'summaryTokens'>;
+/** `metadata`: of a summary that was made of a request. */
+type HeldPiece = Pick<Piece, 'range' | 'summaryTokens'> & { readonly metadata?: JsonObject };
 
 const NO_PIECE = {
   piece: null,

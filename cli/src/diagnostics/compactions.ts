@@ -54,6 +54,15 @@ export function summaryState(window: Window, info: ContextInfo): SummaryState {
 }
 
 export function summarySentences({ to_seq, is_owed, unsummarised }: SummaryState): string[] {
+  if (unsummarised === 'changed') {
+    const rule = 'A request gets one only if it still has all that the summary was made of.';
+    return [
+      `Summaries are made of the requests, and not of the log: ${UNSUMMARISED_REASONS.changed}.`,
+      rule,
+    ];
+  }
+  if (unsummarised === 'changing')
+    return [`No summary is written: ${UNSUMMARISED_REASONS.changing}.`];
   if (unsummarised)
     return [`No summary is written or sent: ${UNSUMMARISED_REASONS[unsummarised]}.`];
   const covers = to_seq === 0 ? [] : [`The summary covers the messages up to #${to_seq}.`];

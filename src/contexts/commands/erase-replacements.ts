@@ -5,10 +5,11 @@
  * Needs CALL_FORMAT.
  */
 import { copiesOf } from '../records/turns/copies.ts';
-import { RoleKind } from '../records/message.ts';
+import { messageOf, RoleKind } from '../records/message.ts';
 import type { Target } from '../records/outcome.ts';
+import { isOfRequest, NEXT_SUMMARY_ROW } from '../records/summary.ts';
 import { Cuts, decodeCutHead, versionOfSeq, type CutHead } from '../records/window-history.ts';
-import { replacementPlaces } from '../records/window-state.ts';
+import { replacementPlaces, summaryPlace } from '../records/window-state.ts';
 import { Removals } from '../records/past-messages.ts';
 import { isTrimmed } from '../records/archive/archive-marks.ts';
 import { forEachSeq } from '../../base/seq-ranges.ts';
@@ -35,7 +36,7 @@ export function eraseReplacements(tx: Transaction, from?: number): void {
   if (erased === undefined) return;
   const [original = erased.fromSeq] = copiesOf(rows, context, [erased.fromSeq, erased.endSeq]);
   const since = from ?? firstVersionWith(target, Math.min(original, erased.fromSeq));
-  if (!hasReplacementSince(tx, since)) return;
+  if (!hasSummaryOfRequest(tx) && !hasReplacementSince(tx, since)) return;
 
   const hasSummary = (header.window.summary ?? header.summary?.next) != null;
   const isShown = header.window.replacementVersion >= since || hasSummary;
@@ -45,6 +46,16 @@ export function eraseReplacements(tx: Transaction, from?: number): void {
   const wider = { ...erased, version, sinceVersion: Math.min(since, erased.sinceVersion) };
   tx.write([tx.erasures.write(context, erasures.with(-1, wider))]);
   tx.setHeader({ ...after, erasedVersion: version });
+}
+
+/** A request may order its messages differently, so its summary may quote one after its end. */
+function hasSummaryOfRequest(tx: Transaction): boolean {
+  const { rows, context, header } = tx.target();
+  if (header.summary === undefined || !tx.has('summariesOfRequests')) return false;
+  const { window, summary } = header;
+  const shown = window.summary && new RowSource(rows, context).message(summaryPlace(window));
+  const next = summary.next && NEXT_SUMMARY_ROW.decode(rows.get('summary', context, ''));
+  return [shown && messageOf(shown), next].some((message) => message && isOfRequest(message));
 }
 
 /** The first version whose compaction may have seen the message. */

@@ -1,7 +1,8 @@
 /**
  * `summarise` stores the text of one piece of a summary (records/summary.ts). A summary that is
  * ready before the window is cut waits for that cut, so that the prompt changes once and not twice.
- * A late summary enters the window as a compaction, as soon as its last piece is stored.
+ * A late summary enters the window as a compaction, as soon as its last piece is stored. So does
+ * one that replaces a summary whose text the program has changed.
  */
 import { isCold } from '../records/archive/cold.ts';
 import { needsCompaction } from '../records/budget.ts';
@@ -9,12 +10,26 @@ import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { encodeMessageRow, validMessages, type NewMessage } from '../records/message.ts';
 import { refuse, windowEvent, type Reply } from '../records/outcome.ts';
-import { isBefore, NEXT_SUMMARY_ROW, summaryKey, type LogPoint } from '../records/summary.ts';
+import {
+  isBefore,
+  isOfRequest,
+  NEXT_SUMMARY_ROW,
+  RESTART,
+  summaryKey,
+  type LogPoint,
+  type PieceRange,
+} from '../records/summary.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCompaction, encodeCut, taskRules } from '../records/window-history.ts';
 import { withSummary, type WindowState } from '../records/window-state.ts';
 import { cutWindow, needsTexts, type CutInput, type CutWindow } from '../window/cut-window.ts';
-import { coveredEnd, isUnchanged, takesSummaries } from '../window/summary-ranges.ts';
+import {
+  coveredEnd,
+  isCurrentRequest,
+  isUnchanged,
+  takesSummaries,
+  type Summarised,
+} from '../window/summary-ranges.ts';
 import { isBehind } from '../window/when-to-summarise.ts';
 import { RowSource } from '../window/window-items.ts';
 import type { Applied, Transaction } from './transaction.ts';
@@ -22,19 +37,16 @@ import type { Applied, Transaction } from './transaction.ts';
 export function summarise(tx: Transaction, command: CommandOf<'summarise'>): Reply {
   const target = tx.target();
   const { context, header, config } = target;
-  const { version, from, to, isLast, message } = command;
+  const { from, to, isLast, message } = command;
   const isEmpty = !isBefore(from, to);
-  const isValid = message === null ? isEmpty : !isEmpty && validMessages([message], 1);
-  if (!isValid) return refuse('invalid_command');
+  if (!isValid(command)) return refuse('invalid_command');
   const covered = coveredEnd(target);
   const isAt = (end: LogPoint): boolean => !isBefore(covered, end) && !isBefore(end, covered);
-  const isCurrent =
-    takesSummaries(config) &&
-    version <= header.version &&
-    to.seq <= header.lastSeq + 1 &&
-    isUnchanged(target, to, version);
+  const hasRequest = tx.has('summariesOfRequests') && message !== null && isOfRequest(message);
+  const isCurrent = isCurrentPiece(target, command, hasRequest);
+  const isRestart = hasRequest && replacesAll(command, covered);
   const isStored = isCurrent && !isEmpty && isAt(to);
-  if (!isCurrent || !isAt(from) || (isEmpty && header.summary?.next == null)) {
+  if (!isCurrent || !(isAt(from) || isRestart) || (isEmpty && header.summary?.next == null)) {
     return { ok: true, type: 'summarise', isStored };
   }
   const summary = {
@@ -43,8 +55,24 @@ export function summarise(tx: Transaction, command: CommandOf<'summarise'>): Rep
   };
   if (message !== null) tx.write([nextWrite(context, message)]);
   tx.setHeader({ ...header, summary });
-  if (isLast && (summary.isBehind || config.policy.strategy === 'manual')) compactBySummary(tx);
+  const isAwaited = summary.isBehind || isRestart || config.policy.strategy === 'manual';
+  if (isLast && isAwaited) compactBySummary(tx);
   return { ok: true, type: 'summarise', isStored: true };
+}
+
+function isValid({ from, to, message }: CommandOf<'summarise'>): boolean {
+  return message === null ? !isBefore(from, to) : isBefore(from, to) && validMessages([message], 1);
+}
+
+function isCurrentPiece(target: Summarised, { version, to }: PieceRange, hasRequest: boolean) {
+  const { header, config } = target;
+  if (!takesSummaries(config) || version > header.version || to.seq > header.lastSeq + 1)
+    return false;
+  return (hasRequest ? isCurrentRequest : isUnchanged)(target, to, version);
+}
+
+function replacesAll({ from, to }: PieceRange, covered: LogPoint): boolean {
+  return !isBefore(RESTART, from) && !isBefore(to, covered);
 }
 
 /**

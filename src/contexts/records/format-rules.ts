@@ -171,6 +171,11 @@ const FIRST_FORMAT = {
   boundedReports: CHOICE_FORMAT,
   /** Cuts keep open calls, directives and an agent's task (src/messages/must-keep.ts). */
   keptByCuts: CHOICE_FORMAT,
+  /**
+   * A summary that was made of a request may replace all earlier ones, and any erasure withdraws it
+   * (commands/summarise.ts, commands/erase-replacements.ts).
+   */
+  summariesOfRequests: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

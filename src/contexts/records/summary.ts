@@ -8,7 +8,7 @@
  */
 import { BOOL, nullable, record, row, STRING, UINT } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
-import { NEW_MESSAGE, REPLACEMENT_SPAN, replacementKey } from './message.ts';
+import { NEW_MESSAGE, REPLACEMENT_SPAN, replacementKey, type NewMessage } from './message.ts';
 
 /** A position in the log: before character `offset` of the text of part `part` of message `seq`. */
 export const LOG_POINT = record({ seq: UINT, part: UINT, offset: UINT });
@@ -16,6 +16,17 @@ export interface LogPoint extends ValueOf<typeof LOG_POINT> {}
 
 export function logPointAt(seq: number, part = 0): LogPoint {
   return { seq, part, offset: 0 };
+}
+
+/** The `from` of a piece that replaces the stored summary, and does not extend it. */
+export const RESTART = logPointAt(0);
+
+/**
+ * Whether a summary was made of a request's history, and not of the log. Only such a summary has
+ * metadata, which identifies that history (src/reads/history-prefix.ts).
+ */
+export function isOfRequest({ metadataText }: Pick<NewMessage, 'metadataText'>): boolean {
+  return metadataText.length > '{}'.length;
 }
 
 export function isBefore(a: LogPoint, b: LogPoint): boolean {

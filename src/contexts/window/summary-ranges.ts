@@ -104,6 +104,14 @@ export function isUnchanged(
 }
 
 /**
+ * Whether a request that was stored at `version` may still be summarised up to `end`. Its messages
+ * need not have the log's order, so the erasure of any message may concern it.
+ */
+export function isCurrentRequest(target: Summarised, end: LogPoint, version: number): boolean {
+  return target.header.erasedVersion < version && isUnchanged(target, end, version);
+}
+
+/**
  * The newest summary in the window's history that is still valid: it ends before `change`, and
  * before every edit made since it was written.
  */

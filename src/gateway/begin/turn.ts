@@ -25,23 +25,30 @@ import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { identityOf, keyedAnswer } from '../plan/retries.ts';
 import { settingsFor } from '../plan/settings.ts';
 import { pausedTurnOf, type PausedTurn } from '../prompts/paused-turns.ts';
-import { hasSummaryPolicy, summaryUseOf, withReason } from '../prompts/when-to-use-summary.ts';
+import {
+  hasSummaryPolicy,
+  summaryUseOf,
+  withReason,
+  type SummaryUse,
+} from '../prompts/when-to-use-summary.ts';
 
 /** The history of a request whose program keeps it, and sends it with each call. */
 export type OwnHistory = NonNullable<PlannedTurn['own']> &
   Pick<Receipt, 'tooLongAt' | 'held'> & {
     readonly count: number;
-    readonly keepsExchanges: boolean;
+    /** All summaries of the conversation are of this history, so none needs a check. */
+    readonly isLogged: boolean;
   };
 
 /**
- * A turn whose question is stored and whose answer is pending. It holds no messages, to save memory
- * while the model answers.
+ * A turn whose question is stored and whose answer is pending. To save memory while the model answers,
+ * it holds no messages, unless a summary is to be made of them.
  */
 export interface OpenTurn
   extends
     Pick<Begun, 'version' | 'countedTokens' | 'usedTokens'>,
-    Pick<PlannedTurn, 'kind' | 'conversation' | 'fingerprintsOf' | 'logDigestOf'> {
+    Pick<PlannedTurn, 'kind' | 'conversation' | 'fingerprintsOf' | 'logDigestOf'>,
+    Pick<SummaryUse, 'loggedOf'> {
   readonly open: OpenCall;
   /** True if this call created the context. */
   readonly isCreated: boolean;
@@ -60,7 +67,7 @@ export interface OpenTurn
   readonly unstoredPrompt: WritePlan['unstoredPrompt'];
   readonly receipt: Pick<
     Receipt,
-    'request' | 'key' | 'callerMark' | 'isRetry' | 'history' | 'echo' | 'settled' | 'unsummarised'
+    'request' | 'key' | 'callerMark' | 'isRetry' | 'history' | 'echo' | 'changes' | 'unsummarised'
   >;
   /** The length of the request's list of messages. */
   readonly requestCount: number;
@@ -71,6 +78,8 @@ export interface OpenTurn
   /** Fields from the receipt of the previous answer. */
   readonly previous?: Pick<Receipt, 'request' | 'freshCount' | 'omitted'> | undefined;
   readonly recording: Recording;
+  /** Has a summary made of the request, if the answer has made one due. */
+  readonly offerSummary?: (() => void) | undefined;
   /** Absent if the store keeps the history. */
   readonly own?: OwnHistory | undefined;
 }
@@ -124,6 +133,7 @@ export async function beginTurn(
   const begun = await storeRest(open, outcome, { plan, caller, firstSeq });
   conversation.reached(begun.version);
   meter.notePrompt(begun.usedTokens);
+  const offerSummary = offering(running, summaryUse, { context, begun, model: settings.model });
 
   const hasHistory = !plan.needsWindow && plan.wholeCount !== null;
   const isRequestWhole = settings.isTransparent && hasHistory;
@@ -151,7 +161,7 @@ export async function beginTurn(
       isRetry: (call.isRetry && turn.key === null) || undefined,
       history: plan.wholeCount ?? undefined,
       echo: ownPlaces(plan.echo, info),
-      ...summaryUse,
+      ...summaryUse.receipt,
     },
     requestCount: body.messages.length,
     paused: pausedTurnOf({ parts, call }, planned),
@@ -159,7 +169,9 @@ export async function beginTurn(
     replacer: replacerOf(call),
     previous: planned.previous && carriedOver(planned.previous),
     recording,
-    own: ownHistoryOf(call, planned, { isRequestWhole, recording, ...summaryUse }),
+    own: ownHistoryOf(call, planned, { isRequestWhole, recording, differs: summaryUse.differs }),
+    loggedOf: summaryUse.loggedOf,
+    offerSummary,
     fingerprintsOf: planned.fingerprintsOf,
     logDigestOf: planned.logDigestOf,
   };
@@ -181,6 +193,24 @@ async function prepare({ parts, call }: RunningCall, planned: PlannedTurn) {
     if (mayBeStale && error instanceof ApiError && error.status < 500) return null;
     throw error;
   }
+}
+
+/**
+ * Hands the request to the job that writes summaries, or withdraws the conversation's last one.
+ * Returns the function that hands it over again.
+ */
+function offering(
+  { parts, call }: RunningCall,
+  { offer }: SummaryUse,
+  { context, begun, model }: { context: string; begun: Begun; model: string },
+) {
+  if (offer === undefined) return void parts.summaries?.offer(context, null);
+  const upstream = call.endpoint ? (call.appName ?? '') : '';
+  const { version, lastSeq } = begun;
+  const request = { ...offer, version, lastSeq, bytes: call.body.messageBytes, model, upstream };
+  const handOver = () => parts.summaries?.offer(context, request);
+  handOver();
+  return handOver;
 }
 
 /**
@@ -216,16 +246,16 @@ function ownHistoryOf(
   {
     isRequestWhole,
     recording,
-    settled,
-  }: Pick<OpenTurn, 'isRequestWhole' | 'recording'> & Pick<Receipt, 'settled'>,
+    differs,
+  }: Pick<OpenTurn, 'isRequestWhole' | 'recording'> & Pick<SummaryUse, 'differs'>,
 ) {
   const { conversation, messages, previous, own, plan } = planned;
   const isLeftToProvider = isRequestWhole && call.protocol.isEditedByProvider(call.body.fields);
-  if (own === undefined && !isLeftToProvider) return undefined;
+  if (own === undefined && !isLeftToProvider && !differs) return undefined;
   const isExact = own?.isExact ?? plan.unstoredPrompt === undefined;
   const held: Receipt['held'] = isExact ? 'all' : checksumsOf(messages, recording);
   const tooLongAt = refusedBytes(call, previous);
-  const history = { count: messages.length, keepsExchanges: settled !== undefined };
+  const history = { count: messages.length, isLogged: isExact && !differs };
   return { isExact, conversation, ...own, ...history, held, tooLongAt };
 }
 

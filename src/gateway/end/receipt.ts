@@ -7,6 +7,7 @@ import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import type { SentChecksums } from '../../messages/item-keys.ts';
 import type { Unsummarised } from '../../messages/unsummarised.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import type { HistoryPrefix } from '../../reads/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import type { SearchState } from '../omit/find-refused.ts';
@@ -38,15 +39,21 @@ export interface Choices {
   readonly prompt?: string | undefined;
 }
 
+/** The record by which the next request's changes are judged (prompts/changing-history.ts). */
+export interface HistoryChanges {
+  /** The length of the history before the question, and digests of its beginnings. */
+  readonly chars: number;
+  readonly digests: readonly string[];
+  /** An outdated summary, by its source's digest. Its successor waits for `wait` requests. */
+  readonly loss?: { readonly summary: string; readonly wait: number; readonly waited: number };
+}
+
 export interface CutRules {
   /** The tokens that the cut aims at. */
   readonly budget: number;
   /** The log has exactly the request's messages. */
   readonly isExact: boolean;
-  /**
-   * The cut may include the context's summary, because the log has no exchange that the request
-   * lacks. Otherwise the summary could bring back what the program has dropped.
-   */
+  /** The cut may include the context's summary, which was made of the request's history. */
   readonly takesSummary: boolean;
   /** The context version from which to read the summary, if the window had no space for it. */
   readonly summaryVersion?: number | undefined;
@@ -70,6 +77,8 @@ export interface Recipe {
   };
   /** Present if the model got the request's own messages, cut down to match the window. */
   readonly cut?: CutRules;
+  /** Present if the cut has a summary: the request's history before its question. */
+  readonly history?: HistoryPrefix;
   readonly freshCount?: number | undefined;
   /**
    * The positions of the prompt's texts and files that were replaced by a note, because the model
@@ -128,10 +137,11 @@ export interface Receipt {
    */
   readonly log?: { readonly length: number; readonly digest: string } | undefined;
   /**
-   * A digest of the request's history before its question. Present while that history has every
-   * exchange of the log (prompts/kept-exchanges.ts).
+   * Under the policy `summary`: identifies the history through this answer, with the inputs of its
+   * tool calls. False if the log has other text (prompts/when-to-use-summary.ts).
    */
-  readonly settled?: string | undefined;
+  readonly logged?: HistoryPrefix | false | undefined;
+  readonly changes?: HistoryChanges | undefined;
   readonly unsummarised?: Unsummarised | undefined;
   /** Present if the answer has paused its turn. */
   readonly recipe?: Recipe | undefined;

@@ -11,7 +11,7 @@ import { recordOfChoices } from '../plan/choices.ts';
 import { asReplaceable } from '../plan/replaceable.ts';
 import { isRefusal, stopReasonOf } from '../protocols/openai.ts';
 import type { Answer, Protocol } from '../protocols/protocol.ts';
-import { withReceipt, type PromptFacts } from './receipt.ts';
+import { withReceipt, type PromptFacts, type Receipt } from './receipt.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 
 /** A text of this length fits the default size limit of a message, in any script. */
@@ -54,7 +54,8 @@ function store(
   const receipt = { ...turn.receipt, ...facts, isComplete, brokeOff: brokeOff(status) };
   const choices = answer?.choices && { ...recordOfChoices(answer.choices), ...asked };
   const log = answer && isComplete ? turn.logDigestOf?.(answer, turn) : undefined;
-  const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain, choices, log });
+  const marked = { ...receipt, chain, choices, log };
+  const messages = answer === null ? [] : storedForm(answer, turn, marked);
   if (answer === null || messages.length === 0) {
     // A model that declines to answer gives a stop reason. Any other response without an answer is
     // recorded as a failure.
@@ -71,6 +72,10 @@ function store(
     plainer: () =>
       withReceipt(textOnly(answer), { ...receipt, held: undefined, isComplete: false }),
   });
+}
+
+function storedForm(answer: Answer, turn: OpenTurn, facts: Omit<Receipt, 'count' | 'head'>) {
+  return withReceipt(answer, { ...facts, logged: turn.loggedOf?.(answer.messages) });
 }
 
 function brokeOff(status: CallOutcome['status']): true | undefined {

@@ -7,7 +7,7 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { plainId } from '../../contexts/index.ts';
 import { SPELLING } from '../../providers/index.ts';
-import type { Consistency } from '../../queries/index.ts';
+import type { Consistency, SummariesQuery } from '../../queries/index.ts';
 import type {
   ContextInfo,
   ContextService,
@@ -38,6 +38,7 @@ export const nullIfGone = nullOn(
 export class StoredConversation {
   readonly context: string;
   readonly #reads: ContextService['typed'];
+  readonly #summaries: ContextService['summaries'];
   readonly #windows: Reading['windows'];
   /**
    * Options for all reads. They are linearizable until a version of the context is known. From then
@@ -51,6 +52,7 @@ export class StoredConversation {
     client: ClientName,
   ) {
     this.#reads = store.typed;
+    this.#summaries = store.summaries;
     this.#windows = windows;
     this.context = context;
     this.#reading = { freshness: 'linearizable', client };
@@ -113,6 +115,11 @@ export class StoredConversation {
       ...this.#reading,
       windows: this.#windows,
     });
+  }
+
+  /** The stored summaries and their sources. Null while the cluster's format cannot tell. */
+  summaries(query: SummariesQuery) {
+    return this.#summaries.stored(this.context, query, this.#reading);
   }
 
   /**

@@ -12,6 +12,7 @@ import type { StoredConversation } from '../find/stored-conversation.ts';
 import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { Choice, Protocol, Window } from '../protocols/protocol.ts';
+import { hasPassages } from './added-texts.ts';
 import {
   chooseMessages,
   estimateTexts,
@@ -25,6 +26,7 @@ const WHOLE_BUDGET = 2 ** 31 - 1;
 
 export interface StoredSummary {
   readonly message: WireMessage;
+  readonly text: string;
   readonly version: number;
 }
 
@@ -66,7 +68,7 @@ export function cutByWindow({ fields, messages: list }: Window, input: Input): O
   const mayAdd = dropped.length > 0 && !alternates && !request.some(isCompaction);
   // Recalled passages come from the log. Add them only if the log equals the request, or they could
   // bring back text that the program has removed.
-  const content = mayAdd && isExact ? fields.recalled?.text : undefined;
+  const content = mayAdd && isExact ? passagesFor(request, fields) : undefined;
   if (content) {
     const question = request.findLastIndex(isQuestion);
     places[question - first]?.unshift(WireMessage.of({ role: 'user', content }));
@@ -94,6 +96,10 @@ export function cutByWindow({ fields, messages: list }: Window, input: Input): O
   };
 }
 
+function passagesFor(request: readonly ItemMessage[], { recalled }: Window['fields']) {
+  return recalled?.text && hasPassages(request, recalled.text) ? recalled.text : undefined;
+}
+
 function validMessages({ kept, dropped }: Choice, freshCount: number, { protocol, body }: Input) {
   const fresh = protocol.withFreshThinking?.(kept, freshCount) ?? kept;
   return protocol.validCut?.({ kept: fresh, dropped }, body) ?? fresh;
@@ -108,13 +114,19 @@ export async function storedSummary(
   protocol: Protocol,
   version: number,
 ): Promise<StoredSummary | undefined> {
-  const { messages } = await conversation.window(protocol.format, WHOLE_BUDGET, {
+  const window = await conversation.window(protocol.format, WHOLE_BUDGET, {
     atVersion: version,
   });
+  const text = summaryIn(window, protocol);
+  if (text === undefined) return undefined;
+  return { message: WireMessage.of({ role: 'user', content: text }), text, version };
+}
+
+/** The text of the window's summary. */
+export function summaryIn({ messages }: Window, protocol: Protocol): string | undefined {
   const shown = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
-  const content = shown.find(isSummary)?.parts[0]?.['text'];
-  if (content === undefined) return undefined;
-  return { message: WireMessage.of({ role: 'user', content }), version };
+  const summary = shown.find(isSummary);
+  return summary && stringFrom(summary.parts[0]?.['text']);
 }
 
 function isSummary({ parts: [part] }: ItemMessage): boolean {

@@ -4,11 +4,22 @@
  */
 import { listBytes } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import { prefixIn } from '../../reads/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
-import { cutByWindow, storedSummary, type OwnCut, type StoredSummary } from './cut-by-window.ts';
+import { isSummaryOf } from './added-texts.ts';
+import {
+  cutByWindow,
+  storedSummary,
+  summaryIn,
+  type OwnCut,
+  type StoredSummary,
+} from './cut-by-window.ts';
+import type { PausedTurn } from './paused-turns.ts';
+import { historyOf } from './when-to-use-summary.ts';
 import { isAnswer } from './cut-request.ts';
+import { withoutPrefill } from '../protocols/contents.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt, type Source } from './prompt.ts';
 
@@ -33,6 +44,8 @@ interface Goal {
 
 export class OwnPrompt extends Prompt {
   readonly #own: OwnHistory;
+  /** Whether a summary is of the request's history, by its text. */
+  readonly #checked = new Map<string, Promise<boolean>>();
   #isCrowded = false;
 
   constructor(call: ModelCall, turn: OpenTurn, own: OwnHistory) {
@@ -47,6 +60,20 @@ export class OwnPrompt extends Prompt {
     if (!this.#mustBeCut()) return;
     // The request's messages may be larger than the window's, which can have shortened results.
     this.#use(await this.#choose({ budget: this.turn.budget, tokensOf: tokensByWindow }));
+  }
+
+  /** A paused turn's prompt is not rebuilt if the program has changed its history since. */
+  override async resume(paused: PausedTurn): Promise<void> {
+    const { history } = paused.recipe;
+    if (history === undefined || this.#sent().startsWith(prefixIn(history)))
+      await super.resume(paused);
+  }
+
+  /** The request's history. A partial answer at its end grows when the turn is resumed. */
+  #sent() {
+    const { protocol, body } = this.call;
+    const messages = withoutPrefill(body.messages);
+    return historyOf(messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages }));
   }
 
   async shorten(share: number): Promise<boolean> {
@@ -88,13 +115,14 @@ export class OwnPrompt extends Prompt {
    * the summary included.
    */
   async #choose(goal: Goal): Promise<Cut> {
-    const { conversation, keepsExchanges, count } = this.#own;
+    const { conversation, count } = this.#own;
     const cut = await this.#search(goal);
     const { truncated, version } = cut.window.fields;
     if (cut.hasSummary || !truncated || cut.own.length >= count) return cut;
-    if (!keepsExchanges || this.turn.receipt.unsummarised !== undefined) return cut;
+    const { unsummarised = 'changed' } = this.turn.receipt;
+    if (!this.turn.hasSummaryPolicy || !['changed', 'changing'].includes(unsummarised)) return cut;
     const summary = await storedSummary(conversation, this.call.protocol, version);
-    if (summary === undefined) return cut;
+    if (summary === undefined || !(await this.#mayAdd(summary.text))) return cut;
     const summarised = await this.#search({ ...goal, summary });
     const losesStep = !summarised.own.some(isAnswer) && cut.own.some(isAnswer);
     const fits = goal.tokensOf(summarised) <= goal.budget && !losesStep;
@@ -123,12 +151,13 @@ export class OwnPrompt extends Prompt {
     { budget, summary }: Goal,
   ): Promise<Cut> {
     const { protocol, body } = this.call;
-    const { isExact, keepsExchanges, conversation } = this.#own;
+    const { isExact, conversation } = this.#own;
     const window = await conversation.window(protocol.format, windowBudget);
+    const text = summaryIn(window, protocol);
     const rules = {
       budget,
       isExact,
-      takesSummary: isExact || keepsExchanges,
+      takesSummary: text !== undefined && (await this.#mayAdd(text)),
       summaryVersion: summary?.version,
     };
     const { freshCount } = this;
@@ -137,13 +166,21 @@ export class OwnPrompt extends Prompt {
     return { ...cut, window, source, isWindow: cut.equalsWindow && windowBudget === null };
   }
 
+  #mayAdd(summary: string): Promise<boolean> {
+    const { protocol, body } = this.call;
+    return this.#checked.getOrInsertComputed(summary, () =>
+      isSummaryOf(protocol.messagesOf(body), summary, this.#own),
+    );
+  }
+
   /** Puts the cut into the request. Returns false, and changes nothing, if it drops no message. */
   #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
     if (cut.own.length >= this.#own.count) return false;
     body.replace({ messages: cut.messages, isCut: true });
     this.version = cut.isWindow ? cut.window.fields.version : null;
-    this.source = cut.source;
+    const sent = cut.hasSummary && protocol.isPaused !== undefined ? this.#sent() : undefined;
+    this.source = { ...cut.source, ...(sent && { history: sent.prefix(sent.stepEnd(0)) }) };
     this.#isCrowded = cut.isCrowded === true;
     this.tokens = tokensByBytes(cut);
     this.freshCount = protocol.withFreshThinking && cut.freshCount;

@@ -8,7 +8,7 @@ import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { withoutPrefill } from '../protocols/contents.ts';
 import { pausedPrompt, type PausedTurn } from './paused-turns.ts';
 
-export type Source = Pick<Recipe, 'window' | 'cut'>;
+export type Source = Pick<Recipe, 'window' | 'cut' | 'history'>;
 
 /** All methods throw ApiError. */
 export abstract class Prompt {

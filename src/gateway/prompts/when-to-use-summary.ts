@@ -1,18 +1,35 @@
 /**
- * Decides whether the log's summary may be inserted into a history that the program keeps. That is
- * allowed while the history keeps every exchange (kept-exchanges.ts). Otherwise no summary is
- * written either, since it would never be sent.
+ * Decides what a turn's summaries are made of. If the program keeps the history, a summary must be
+ * of the history as it was last sent, and never of text that only the log still has:
+ *
+ *   the request's history         summaries are made of     a prompt gets a summary
+ *   equals the log                the log                   always
+ *   differs from it               the request               if it begins with the summary's source
+ *
+ * The log is not changed for that. changing-history.ts bounds the cost of frequent changes.
  */
+import { nullIfUnreadable } from '../../base/errors.ts';
 import { dialectOf } from '../../messages/dialects.ts';
 import { UNSUMMARISED, type Unsummarised } from '../../messages/unsummarised.ts';
+import { SentHistory } from '../../models/index.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import { prefixIn, type HistoryPrefix } from '../../reads/index.ts';
 import type { Turn } from '../call.ts';
-import type { Receipt } from '../end/receipt.ts';
+import { receiptOf, type Receipt } from '../end/receipt.ts';
 import type { PlannedTurn } from '../find/finding.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
-import type { WritePlan } from '../plan/log-changes.ts';
+import { promptOf, type WritePlan } from '../plan/log-changes.ts';
 import type { CallSettings } from '../plan/settings.ts';
-import { estimate, estimateTexts, isAnswer, isCompaction } from './cut-request.ts';
-import { keepsExchanges, lastQuestionOf, settledDigestOf } from './kept-exchanges.ts';
+import { bareAudioId } from '../plan/spoken-answers.ts';
+import { changesOf } from './changing-history.ts';
+import {
+  estimate,
+  estimateTexts,
+  hasResults,
+  isAnswer,
+  isCompaction,
+  isQuestion,
+} from './cut-request.ts';
 
 /**
  * Summaries begin when the request's history takes this share of the budget that the newest
@@ -21,21 +38,85 @@ import { keepsExchanges, lastQuestionOf, settledDigestOf } from './kept-exchange
  */
 const DUE_SHARE = 0.75;
 
-type SummaryUse = Pick<Receipt, 'settled' | 'unsummarised'>;
+export interface SummaryUse {
+  readonly receipt: Pick<Receipt, 'changes' | 'unsummarised'>;
+  /** The log has text that the request has changed or lacks, or the reverse. */
+  readonly differs?: true | undefined;
+  /** Computes the receipt's `logged`. */
+  readonly loggedOf?: ((answer: readonly ItemMessage[]) => HistoryPrefix | false) | undefined;
+  /** Present if summaries are to be made of this request. */
+  readonly offer?: { readonly history: SentHistory; readonly stableChars: number };
+}
 
-/**
- * Returns the receipt members that say whether the request can use a summary, and if not, why.
- * Empty if the store keeps the history, or if the policy has no summaries.
- */
 export async function summaryUseOf(
   call: Turn,
   planned: PlannedTurn,
   settings: CallSettings,
 ): Promise<SummaryUse> {
-  const { own, messages } = planned;
-  if (own === undefined || !hasSummaryPolicy(planned, settings)) return {};
-  if (!own.isExact && !(await keepsExchanges(planned))) return { unsummarised: 'changed' };
-  return { settled: settledDigestOf(messages), unsummarised: obstacleOf(call, planned, settings) };
+  const { own, messages, previous, info } = planned;
+  if (!hasSummaryPolicy(planned, settings)) return { receipt: {} };
+  if (own === undefined) return namedUseOf(call, planned, settings);
+  const history = historyOf(messages);
+  const isLogged = own.isExact && equalsLog(history, previous);
+  const query = { readsReceipts: !isLogged };
+  const isNew = info === null && own.conversation === planned.conversation;
+  const stored = isNew ? null : await own.conversation.summaries(query).catch(nullIfUnreadable);
+  const newest = stored?.next ?? stored?.shown;
+  // After a rewind, the log may equal the request again and still have a summary of another one.
+  if (isLogged && newest?.isOfRequest !== true) {
+    const unsummarised = obstacleOf(call, planned, settings);
+    return { receipt: { unsummarised }, loggedOf: history.withAnswer() };
+  }
+  const { changes, stableChars } = changesOf(history, { newest, before: previous?.changes });
+  const obstacle =
+    obstacleOf(call, planned, settings) ??
+    (isShort(call, planned, settings) ? 'short' : undefined) ??
+    (stableChars === 0 ? 'changing' : undefined);
+  const mayOffer = obstacle === undefined && own.conversation === planned.conversation;
+  return {
+    receipt: { changes, unsummarised: obstacle ?? 'changed' },
+    differs: true,
+    loggedOf: () => false,
+    ...(mayOffer && { offer: { history, stableChars } }),
+  };
+}
+
+/**
+ * At a conversation's URL the log follows a whole history, and a rewind withdraws the summary. But
+ * that comparison ignores the inputs of tool calls and the contents of files.
+ */
+async function namedUseOf(
+  call: Turn,
+  planned: PlannedTurn,
+  settings: CallSettings,
+): Promise<SummaryUse> {
+  const { plan, log, messages, conversation, previous } = planned;
+  const isWhole = plan.wholeCount !== null && plan.needsWindow !== true;
+  if (!isWhole || messages.some(bareAudioId)) return { receipt: {} };
+  const history = historyOf(messages);
+  const kept = log.messages.filter(({ seq }) => seq <= (plan.rewindTo ?? seq));
+  const receipt = receiptOf(kept.findLast(receiptOf));
+  // A receipt is outdated if the log was edited since, and the program has taken that edit over.
+  const mayBeOutdated = log.isWhole && receipt?.logged !== false;
+  const isLogged =
+    equalsLog(history, receipt) ||
+    (mayBeOutdated && history.text.startsWith(new SentHistory(kept).text));
+  if (!isLogged)
+    return summaryUseOf(call, { ...planned, own: { isExact: false, conversation } }, settings);
+  const loggedOf = history.withAnswer();
+  if (plan.rewindTo === null || !plan.messages.some(isAnswer)) return { receipt: {}, loggedOf };
+  const { changes, stableChars } = changesOf(history, { before: previous?.changes });
+  const unsummarised = stableChars === 0 ? 'changing' : undefined;
+  return { receipt: { changes, unsummarised }, loggedOf };
+}
+
+export function historyOf(messages: readonly ItemMessage[]): SentHistory {
+  return new SentHistory(messages.slice(promptOf(messages).length));
+}
+
+/** A receipt from a turn without the policy `summary` cannot tell, and counts as equal. */
+function equalsLog(history: SentHistory, receipt: Receipt | undefined): boolean {
+  return receipt?.logged === undefined || history.startsWith(prefixIn(receipt.logged));
 }
 
 export function hasSummaryPolicy({ info }: PlannedTurn, settings: CallSettings): boolean {
@@ -44,10 +125,10 @@ export function hasSummaryPolicy({ info }: PlannedTurn, settings: CallSettings):
 }
 
 /**
- * Returns the plan's messages. If no summary can be used, the reason is added to the metadata of
- * the last message, where it stops the job that writes summaries.
+ * Returns the plan's messages. If no summary of the log can be used, the reason is added to the
+ * metadata of the last message, where it stops the job from writing one.
  */
-export function withReason({ messages }: WritePlan, { unsummarised }: SummaryUse) {
+export function withReason({ messages }: WritePlan, { receipt: { unsummarised } }: SummaryUse) {
   const last = messages.at(-1);
   if (last === undefined || unsummarised === undefined) return messages;
   return messages.with(-1, {
@@ -57,8 +138,8 @@ export function withReason({ messages }: WritePlan, { unsummarised }: SummaryUse
 }
 
 function obstacleOf(
-  { cuts, body, destination }: Turn,
-  { own, info, messages, previous }: PlannedTurn,
+  { cuts, destination }: Turn,
+  { info, messages, previous }: PlannedTurn,
   { model, budget }: CallSettings,
 ): Unsummarised | undefined {
   if (cuts === 'never') return 'uncut';
@@ -69,10 +150,21 @@ function obstacleOf(
   // until a second call continues this one.
   const isNew = destination.kind === 'sought' && info === null && previous === undefined;
   if (isNew && messages.some(isAnswer)) return 'new';
-  const question = lastQuestionOf(messages);
-  if (estimateTexts(question) >= budget) return 'crowded';
-  if (own?.isExact === true || previous?.tooLongAt !== undefined) return undefined;
-  const asked = estimate(question.map(({ parts }) => parts));
-  const history = body.messageBytes / CHARS_PER_TOKEN - asked;
-  return history < DUE_SHARE * (budget - asked) ? 'short' : undefined;
+  return estimateTexts(lastQuestionOf(messages)) >= budget ? 'crowded' : undefined;
+}
+
+function isShort({ body }: Turn, { messages, previous }: PlannedTurn, { budget }: CallSettings) {
+  if (previous?.tooLongAt !== undefined) return false;
+  const asked = estimate(lastQuestionOf(messages).map(({ parts }) => parts));
+  return body.messageBytes / CHARS_PER_TOKEN - asked < DUE_SHARE * (budget - asked);
+}
+
+/** The newest question, with the other messages between the steps before and after it. */
+function lastQuestionOf(request: readonly ItemMessage[]): readonly ItemMessage[] {
+  const messages = request.slice(promptOf(request).length);
+  const isStep = (message: ItemMessage) => isAnswer(message) || hasResults(message);
+  const at = Math.max(0, messages.findLastIndex(isQuestion));
+  const start = messages.findLastIndex((message, i) => i < at && isStep(message)) + 1;
+  const end = messages.findIndex((message, i) => i >= at && isStep(message));
+  return messages.slice(start, end === -1 ? undefined : end);
 }

@@ -6,7 +6,8 @@ import { nullIfRefused, nullIfUnreadable } from '../../base/errors.ts';
 import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
 import type { Window } from '../protocols/protocol.ts';
-import { storedSummary } from './cut-by-window.ts';
+import { hasOutdated } from './added-texts.ts';
+import { cutByWindow, storedSummary } from './cut-by-window.ts';
 import { withRequestsPrompt } from './prompt-in-window.ts';
 import { Prompt } from './prompt.ts';
 
@@ -68,6 +69,7 @@ export class WindowPrompt extends Prompt {
    */
   #use(window: Window, sent: number | null): void {
     const { protocol, body } = this.call;
+    if (this.turn.hasHistory && hasOutdated(window, this.call)) return this.#cutRequest(window);
     const { fields, messages } = protocol.withWindow(body, window);
     body.replace({ fields, messages: this.withFreshThinking(messages), isCut: window.fields.cut });
     const { version, token_budget: budget, cache_due: autoCache } = window.fields;
@@ -79,6 +81,24 @@ export class WindowPrompt extends Prompt {
       ...(sent !== null && { held: this.checksumsOf(window.messages) }),
     };
     this.version = sent === null ? version : null;
+    this.tokens = Math.max(1, window.fields.used_tokens);
+  }
+
+  /** Keeps the request's own messages in place of those of `window`. */
+  #cutRequest(window: Window): void {
+    const { protocol, body } = this.call;
+    const { version, token_budget: budget } = window.fields;
+    const request = protocol.messagesOf(body);
+    const rules = { budget, isExact: true, takesSummary: true };
+    const { freshCount } = this;
+    const cut = cutByWindow(window, { ...rules, protocol, body, request, freshCount });
+    body.replace({ messages: cut.messages, isCut: cut.own.length < request.length });
+    this.source = { window: { version, budget }, cut: rules };
+    this.#fields = null;
+    this.freshCount = protocol.withFreshThinking && cut.freshCount;
+    const differs = { sent: request.length, kept: cut.own.length };
+    this.record = { differs, held: this.checksumsOf(cut.messages) };
+    this.version = null;
     this.tokens = Math.max(1, window.fields.used_tokens);
   }
 

@@ -4,9 +4,8 @@
  * An answer that is cut off, or loses much of the last summary, is asked for again. In the end the
  * last summary gets excerpts of the new messages. For calls without an answer, see summary-attempts.ts.
  */
-import { ApiError, nullOn } from '../../base/errors.ts';
+import { ApiError } from '../../base/errors.ts';
 import { LruCache } from '../../base/lru-cache.ts';
-import { UNSUMMARISED_REACH, unsummarisedIn } from '../../messages/unsummarised.ts';
 import { APP_FIELD, labelledFields, tenantOf, type ContextConfig } from '../../contexts/index.ts';
 import { headOf } from '../../reads/index.ts';
 import type { AppUpstreams } from '../app-upstreams.ts';
@@ -15,6 +14,8 @@ import type { CallParts } from '../open-call.ts';
 import { persist } from '../retry-paid-writes.ts';
 import { SHRINK } from '../refusal.ts';
 import type { Upstream } from '../upstream.ts';
+import { logPieces, type PieceSource } from './piece-source.ts';
+import { RequestPieces, type SentRequest } from './request-pieces.ts';
 import { SummaryAttempts } from './summary-attempts.ts';
 import {
   answerTokensOf,
@@ -79,13 +80,20 @@ export class Summariser {
     return this.#calls.close();
   }
 
+  /** The pieces of a request, for `step`. They continue the work of the `earlier` ones. */
+  piecesOf(context: string, request: SentRequest, earlier?: RequestPieces): RequestPieces {
+    return new RequestPieces({ store: this.#options.store, context }, request, earlier);
+  }
+
   /** Works on the next piece. Throws if the next step has to wait. */
-  async step(context: string, contextModel: string): Promise<StepOutcome> {
+  async step(
+    context: string,
+    contextModel: string,
+    pieces: PieceSource = logPieces(this.#options, context),
+  ): Promise<StepOutcome> {
     const { store } = this.#options;
-    const read = (tokens: number) =>
-      store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
-    const start = await read(START_TOKENS);
-    if (start === null || (await this.#cannotBeSent(context))) {
+    const start = await pieces.read(START_TOKENS);
+    if (start === null) {
       this.#attempts.delete(context);
       return 'idle';
     }
@@ -93,13 +101,15 @@ export class Summariser {
     this.#attempts.keep(context, attempts);
     attempts.assertMayAsk(start);
 
-    const writer = await this.#writerOf(context, contextModel);
+    const config = await pieces.config();
+    const writer = await this.#writerOf(config, contextModel);
     if (writer === null) return 'idle';
     const { upstream, model } = writer;
-    const caller = { context, upstream, model: model || (await onlyModel(upstream)) };
+    const app = labelledFields(config).get(APP_FIELD);
+    const caller = { context, app, upstream, model: model || (await onlyModel(upstream)) };
     if (await this.#evadesLimit(caller, contextModel)) return 'idle';
     const limits = await this.#calls.limits.of(caller);
-    const piece = await read(attempts.pieceTokens(pieceTokensOf(limits)));
+    const piece = await pieces.read(attempts.pieceTokens(pieceTokensOf(limits)));
     if (piece === null) return 'idle';
     const density = await store.summaries.density(context, piece, CLIENT);
     const hadGap = piece.summary.endsWith(LEFT_OUT);
@@ -109,7 +119,7 @@ export class Summariser {
     if (text === null) return 'undecided';
     try {
       const whole = hadGap || attempts.lacksParts ? await this.#withNote(task, text) : text;
-      await persist(() => store.summaries.store(context, piece, whole, CLIENT));
+      await persist(() => pieces.store(piece, whole));
     } catch (error) {
       attempts.noteWaste(piece, error);
       throw error;
@@ -117,20 +127,10 @@ export class Summariser {
     return 'stored';
   }
 
-  /** Whether the gateway's last call says that its program's requests take no summary. */
-  async #cannotBeSent(context: string, limit = UNSUMMARISED_REACH): Promise<boolean> {
-    const range = { toSeq: Number.MAX_SAFE_INTEGER, limit, files: 'links' } as const;
-    const page = await this.#options.store.typed
-      .tail(context, range, { freshness: 'linearizable', client: CLIENT })
-      .catch(nullOn('payload_too_large', 'archive_unavailable', 'context_lost'));
-    if (page === null) return limit > 1 && this.#cannotBeSent(context, 1);
-    return unsummarisedIn(page.messages) !== undefined;
-  }
-
   /** The daily limit ends a chat's summaries by refusing its calls, but it refuses no free call. */
-  async #evadesLimit({ context, upstream, model }: Caller, contextModel: string): Promise<boolean> {
-    const { dailyLimit, configOf, upstreams } = this.#options;
-    const app = labelledFields(configOf?.(context)).get(APP_FIELD);
+  async #evadesLimit(caller: Caller, contextModel: string): Promise<boolean> {
+    const { dailyLimit, upstreams } = this.#options;
+    const { context, app, upstream, model } = caller;
     if (dailyLimit === undefined || app === undefined || model === contextModel) return false;
     if (!(await dailyLimit.isReached({ tenant: tenantOf(context), app }))) return false;
     if (await dailyLimit.isFree(model, await upstream.provider())) return false;
@@ -140,10 +140,9 @@ export class Summariser {
   }
 
   /** Null if no upstream serves the context. FASTPACA_SUMMARY_MODEL is a model of the node's own. */
-  async #writerOf(context: string, contextModel: string) {
-    const { upstreams, appUpstreams, configOf } = this.#options;
+  async #writerOf(config: ContextConfig | undefined, contextModel: string) {
+    const { upstreams, appUpstreams } = this.#options;
     if (appUpstreams !== undefined) {
-      const config = configOf?.(context);
       if (config === undefined) return null;
       const upstream = await appUpstreams.ofContext(config);
       if (upstream !== null) return { upstream, model: contextModel };
@@ -198,7 +197,7 @@ export class Summariser {
   /** The summary after a piece that the model never answers. */
   async #skip(task: Task, { kind, error }: Failure): Promise<string> {
     const { context, piece, model } = task;
-    const seqs = piece.messages.flatMap(({ seq }) => seq ?? []);
+    const seqs = piece.messages.flatMap(({ seq }) => seq || []);
     const fields = { type: 'summary_skipped', context_id: context, seqs, reason: error.message };
     this.#options.logger.warn(fields, 'messages skipped in a summary');
     this.#faults.notePiece(model, error);

@@ -2,7 +2,7 @@
 import { ApiError, stopping } from '../../base/errors.ts';
 import { within } from '../../base/pause.ts';
 import { JOBS } from '../../base/time-slices.ts';
-import { APP_FIELD, labelledFields, tenantOf, type ContextConfig } from '../../contexts/index.ts';
+import { tenantOf } from '../../contexts/index.ts';
 import { withoutThinking } from '../../messages/thinking.ts';
 import {
   headOf,
@@ -58,9 +58,7 @@ const ADAPTED = { kind: 'adapted' } as const;
 type Result = Answer | Failure | typeof ADAPTED;
 type Request = ReturnType<typeof requestOf>;
 
-interface Options extends Omit<CallParts, 'upstream'> {
-  readonly configOf?: (context: string) => ContextConfig | undefined;
-}
+type Options = Omit<CallParts, 'upstream'>;
 
 export class SummaryCalls {
   readonly limits = new SummaryLimits();
@@ -138,14 +136,14 @@ export class SummaryCalls {
 
   /** Calls the model, and leaves a record of the call however it ends. */
   async #ask(
-    { context, upstream, model }: Caller,
+    { context, app, upstream, model }: Caller,
     request: SummaryRequest,
     abort: AbortController,
   ): Promise<Completion | UpstreamError> {
     const parts = { ...this.#options, upstream };
     const api = SUMMARY_APIS[upstream.api];
     const meter = new CallMeter(parts, { prefix: 'summary-', model, isAside: true });
-    meter.notePayer(tenantOf(context), labelledFields(parts.configOf?.(context)).get(APP_FIELD));
+    meter.notePayer(tenantOf(context), app);
     meter.notePrompt(roughTokens(Buffer.from(JSON.stringify(request))));
     const open = await OpenCall.prepare(parts, { context, client: CLIENT, meter, abort });
     await open.begin({ request: '', rights: [], create: null, model, turn: null });

@@ -2,9 +2,13 @@
  * Schedules the summaries of the groups that this node leads. The headers tell what is due, so a
  * new leader finds the same work by a scan. Tenants take turns, and so do the contexts of each, one
  * piece at a time.
+ *
+ * A history that differs from its log is only in the program's requests. The node that gets such a
+ * request writes its summary, whether it leads the group or not.
  */
 import { backoffMs } from '../../base/backoff.ts';
 import type { GroupId } from '../../../raft/types.ts';
+import { groupOf } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import { GroupScan, type HeaderReader } from '../../base/group-scan.ts';
 import { Job, reasonOf, type JobLog } from '../../base/job.ts';
@@ -16,12 +20,15 @@ import {
   type ContextConfig,
   type ContextHeader,
 } from '../../contexts/index.ts';
+import type { RequestPieces, SentRequest } from './request-pieces.ts';
 import type { StepOutcome, Summariser } from './summariser.ts';
 import { UpstreamError } from '../upstream.ts';
 
 const BOUNDS = {
   /** Contexts that wait. Beyond it, a later scan finds the others. */
   contexts: 50_000,
+  /** Bytes of the requests that wait. Beyond it, a chat's summary waits for its next request. */
+  requestBytes: 128 * 1024 * 1024,
   /** Before the first piece, so that one call covers a burst of appends. */
   settleMs: 250,
   /** After a first failure. It doubles up to the two limits below. */
@@ -31,7 +38,7 @@ const OUTAGE_MS_MAX = 30_000;
 const REFUSAL_MS_MAX = 300_000;
 
 export interface SummaryJobOptions {
-  readonly writer: Pick<Summariser, 'step' | 'close' | 'complaint'>;
+  readonly writer: Pick<Summariser, 'step' | 'piecesOf' | 'close' | 'complaint'>;
   readonly concurrency: number;
   readonly leads: (group: GroupId) => boolean;
   readonly configOf: (context: string) => ContextConfig | undefined;
@@ -51,8 +58,12 @@ interface Entry {
   failures: number;
   /** The context was written to since its piece was read. */
   isChanged: boolean;
+  /** Set if the summary is made of a request, and not of the log. */
+  pieces?: RequestPieces | undefined;
   timer?: NodeJS.Timeout | undefined;
 }
+
+type Writer = Pick<Entry, 'model' | 'upstream'>;
 
 /** An outage pauses all calls of one upstream. */
 interface Pause {
@@ -71,6 +82,7 @@ export class SummaryJob {
   readonly #queues = new Map<string, Set<Entry>>();
   readonly #scans: GroupScan;
   #running = 0;
+  #requestBytes = 0;
   /** Contexts whose piece has failed, until it is stored or no longer due. */
   readonly #failing = new Set<Entry>();
   /** Pauses after outages, by `Entry.upstream`. */
@@ -107,20 +119,46 @@ export class SummaryJob {
     if (!header.summary.isBehind && aheadTokens({ config, header }) === null) return;
     const { model, app } = config;
     const upstream = app?.hasUpstream ? app.name : '';
+    if (this.#enter(context, { model, upstream }) === undefined) this.takeOver(group);
+  }
+
+  /**
+   * Summarises the request's history, if a summary is due. It replaces the context's earlier
+   * request, and null only withdraws that.
+   */
+  offer(context: string, request: (SentRequest & Writer) | null): void {
+    const known = this.#entries.get(context);
+    const earlier = known?.pieces;
+    if (request !== null && request.version < (earlier?.request.version ?? 0)) return;
+    if (known !== undefined) this.#setPieces(known, undefined);
+    if (request === null || this.job.isClosed) return;
+    const bytes = this.#requestBytes + request.bytes;
+    if (this.#requestBytes > 0 && bytes > this.#bounds.requestBytes) return;
+    const entry = this.#enter(context, request);
+    if (entry) this.#setPieces(entry, this.#options.writer.piecesOf(context, request, earlier));
+  }
+
+  #setPieces(entry: Entry, pieces: RequestPieces | undefined): void {
+    this.#requestBytes += (pieces?.request.bytes ?? 0) - (entry.pieces?.request.bytes ?? 0);
+    entry.pieces = pieces;
+  }
+
+  /** Schedules the context, unless it waits already. Undefined if too many wait. */
+  #enter(context: string, { model, upstream }: Writer): Entry | undefined {
     const known = this.#entries.get(context);
     if (known !== undefined) {
       // Another model or upstream may mend what the context waits for.
       const hasMoved = known.model !== model || known.upstream !== upstream;
       if (known.timer !== undefined && hasMoved) this.#schedule(known, 0);
-      Object.assign(known, { model, upstream, isChanged: true });
-    } else if (this.#entries.size >= this.#bounds.contexts) {
-      this.takeOver(group);
-    } else {
-      const entry = { group, context, model, upstream, failures: 0, isChanged: false };
-      this.#entries.set(context, entry);
-      this.job.setBacklog(this.#entries.size);
-      this.#schedule(entry, this.#bounds.settleMs);
+      return Object.assign(known, { model, upstream, isChanged: true });
     }
+    if (this.#entries.size >= this.#bounds.contexts) return undefined;
+    const group = groupOf(context);
+    const entry = { group, context, model, upstream, failures: 0, isChanged: false };
+    this.#entries.set(context, entry);
+    this.job.setBacklog(this.#entries.size);
+    this.#schedule(entry, this.#bounds.settleMs);
+    return entry;
   }
 
   /** This node became the leader of `group`. */
@@ -166,7 +204,8 @@ export class SummaryJob {
     try {
       // Pieces are also handed out under `manual`, where they are the application's to write.
       const isOurs = leads(entry.group) && configOf(entry.context)?.policy.strategy === 'summary';
-      if (isOurs) outcome = await writer.step(entry.context, entry.model);
+      if (isOurs || entry.pieces)
+        outcome = await writer.step(entry.context, entry.model, entry.pieces);
     } catch (error) {
       // The context was erased or deleted, or has another policy now.
       const isOver = error instanceof ApiError && [400, 404, 409, 410].includes(error.status);
@@ -180,6 +219,7 @@ export class SummaryJob {
     else if (this.#failing.size === 0) this.job[outcome === 'stored' ? 'succeeded' : 'resumed']();
     if (hasWorked || entry.isChanged)
       return this.#schedule(entry, hasWorked ? 0 : this.#bounds.settleMs);
+    this.#setPieces(entry, undefined);
     this.#entries.delete(entry.context);
     this.job.setBacklog(this.#entries.size);
   }

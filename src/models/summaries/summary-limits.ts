@@ -26,6 +26,8 @@ export interface Limits extends Form {
 
 export interface Caller {
   readonly context: string;
+  /** The application that pays. */
+  readonly app?: string | undefined;
   readonly upstream: Upstream;
   readonly model: string;
 }

@@ -1,35 +1,17 @@
 /** Summaries for programs that keep their history: each is either sent, or not written. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { summaryOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 import { summaryUseOf } from '../../../src/gateway/prompts/when-to-use-summary.ts';
-import { Summariser } from '../../../src/models/summaries/summariser.ts';
-import { Upstream } from '../../../src/models/upstream.ts';
-import { encodeMessage, say, send, startModel, type Seen } from '../../support/model/index.ts';
+import { encodeMessage, say, send, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
-import { assistant, startApps, system, telling, type Message } from './setup.ts';
+import { assistant, system, telling, type Message } from './setup.ts';
+import { startSummaries } from './summariser.ts';
 
-const { model, node, url, post, contextsOf } = await startApps();
-const writer = await startModel();
-const upstream = new Upstream({ url: writer.url, key: null, timeoutMs: 60_000 });
-const limit = { isReached: false, freeModels: ['local'] };
-const summariser = new Summariser({
-  configOf: (context) => node.machine.rowsOf(context).config(context),
-  dailyLimit: {
-    isReached: async () => limit.isReached,
-    isFree: async (name) => limit.freeModels.includes(name),
-  },
-  store: node.store,
-  upstreams: [upstream],
-  model: 'gpt-4o',
-  metrics: { modelCalled() {} },
-  unbilled: { add() {}, async write() {} },
-  logger: { warn() {} },
-});
-after(() => upstream.close());
+const { model, url, post, contextsOf, writer, limit, summarise } = await startSummaries();
 let gist = 'The gist.';
 let summariesPaid = 0;
 writer.next.push(function write(seen) {
@@ -44,7 +26,7 @@ const wrapped = (question: string, n: number) => [user(`${passages(n)}\n${questi
 interface Program {
   readonly ask?: (question: string, n: number) => Message[];
   readonly prompt?: (n: number) => string;
-  /** Changes the history before the tenth turn. */
+  /** Changes the history before each turn. */
   readonly change?: (history: Message[]) => Message[];
   /** Changes the history in the tenth request alone. */
   readonly once?: (history: Message[]) => Message[];
@@ -63,10 +45,8 @@ async function play(app: string, program: Program) {
   let sent = 0;
   let id = '';
   for (let n = 1; n <= 18; n++) {
-    if (n === 10) {
-      history = program.change?.(history) ?? history;
-      writer.seen.length = 0;
-    }
+    if (n === 10) writer.seen.length = 0;
+    history = program.change?.(history) ?? history;
     const question = `Step ${n}? Secret ${n}.`;
     const shown = n === 10 ? (program.once?.(history) ?? history) : history;
     const messages = [system(program.prompt?.(n) ?? 'S'), ...shown, ...ask(question, n)];
@@ -88,10 +68,6 @@ async function play(app: string, program: Program) {
   return { paid: writer.seen.length, sent, why: summaryOf(trace).join(' ') };
 }
 
-async function summarise(id: string, modelName = ''): Promise<void> {
-  for (let isDue = id !== ''; isDue;) isDue = (await summariser.step(id, modelName)) !== 'idle';
-}
-
 const RETRIEVING: Record<string, Program> = {
   question: { ask: wrapped },
   message: { ask: (question, n) => [system(passages(n)), user(question)] },
@@ -110,14 +86,9 @@ for (const [name, program] of Object.entries(RETRIEVING)) {
 const HARMLESS: Record<string, Program> = {
   'dropped thinking': { written: (answer) => `<think>\nLet me see.\n</think>\n\n${answer}` },
   'dropped thinking with one tag': { written: (answer) => `Let me see.\n</think>\n\n${answer}` },
+  'the beginning of each answer': { kept: (answer) => answer.slice(0, 740) },
   'a label before each answer': { kept: (answer) => `Bot: ${answer}` },
   'other white space': { kept: (answer) => answer.replaceAll(' ', '\n') },
-  'a note added to an old question': {
-    change: (history) => history.with(2, user('Step 2? Secret 2. (pinned)')),
-  },
-  'an inserted exchange': {
-    change: (history) => history.toSpliced(2, 0, user('I like oak.'), assistant('Noted.')),
-  },
 };
 
 for (const [name, program] of Object.entries(HARMLESS)) {
@@ -128,7 +99,7 @@ for (const [name, program] of Object.entries(HARMLESS)) {
 
 test('summaries return after one request that has lacked an exchange', async () => {
   const once = (history: Message[]) => history.toSpliced(2, 2);
-  assert.equal((await play('once', { once })).sent, 8);
+  assert.equal((await play('once', { once })).sent, 6);
   assert.equal((await play('once-retrieving', { once, ask: wrapped })).sent, 8);
 });
 
@@ -203,11 +174,7 @@ test("summaries wait while the window at a context's URL has no space for them",
 });
 
 const UNSUMMARISED: Record<string, [Program, RegExp]> = {
-  dropped: [{ change: (history) => history.toSpliced(2, 2) }, /dropped or changed/],
-  retrieving: [{ ask: wrapped, change: (history) => history.toSpliced(-4, 2) }, /dropped/],
-  shortened: [{ ask: wrapped, change: (history) => history.with(2, user('Step 2?')) }, /changed/],
-  reworded: [{ change: (history) => history.with(-2, user('Another question')) }, /changed/],
-  censored: [{ kept: (answer, n) => (n === 9 ? answer.slice(0, -15) : answer) }, /changed/],
+  trimming: [{ change: (history) => history.slice(-14) }, /keeps changing/],
   small: [{ ask: wrapped, words: 0 }, /within the budget/],
   mostlyPassages: [{ ask: longQuestion(750), words: 0 }, /within the budget/],
   crowded: [{ ask: longQuestion(1500) }, /no space/],
@@ -251,13 +218,14 @@ test('a long history is summarised only once its program continues it', async ()
 
 test('a request that is never cut, or that its provider compacts, takes no summary', async () => {
   const info = { policy: { strategy: 'summary' } };
+  const conversation = { summaries: async () => ({}) };
   for (const [cuts, part, reason] of [
     ['never', { type: 'text', text: 'Hi' }, 'uncut'],
     ['ifTooLong', { type: 'compaction', content: 'Gist' }, 'compacted'],
   ] as const) {
     const messages = [{ role: 'assistant', parts: [part] }];
-    const planned = { own: { isExact: true }, info, messages };
+    const planned = { own: { isExact: true, conversation }, info, messages };
     const use = await summaryUseOf({ cuts } as never, planned as never, { model: '' } as never);
-    assert.equal(use.unsummarised, reason);
+    assert.equal(use.receipt.unsummarised, reason);
   }
 });

@@ -1,7 +1,7 @@
 /** A store whose gateway calls the scripted model. */
 import { after } from 'node:test';
 import OpenAI from 'openai';
-import { Gateway } from '../../../src/gateway/gateway.ts';
+import { Gateway, type GatewayOptions } from '../../../src/gateway/gateway.ts';
 import { UnbilledCalls } from '../../../src/models/unbilled-calls.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import type { CountedCall } from '../../../src/telemetry/metrics.ts';
@@ -56,6 +56,7 @@ export async function startGateway({
   upstream = '',
   hasKey = true,
   mayRefuseWrites = (): boolean => false,
+  summaries = undefined as GatewayOptions['summaries'],
 } = {}) {
   const model = await startModel();
   const config = { url: upstream || model.url, key: hasKey ? UPSTREAM_KEY : null, timeoutMs };
@@ -71,6 +72,7 @@ export async function startGateway({
         metrics: { ...metrics, callsUnstored: { inc() {} } },
         unbilled: new UnbilledCalls({ store, logger, file: null }),
         callsMax,
+        summaries,
         mayRefuseWrites,
         upstreams: [new Upstream(config)],
       }),

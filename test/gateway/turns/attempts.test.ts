@@ -34,7 +34,7 @@ interface Setup {
   readonly call?: object;
   readonly turn?: object;
   /** Absent: the store keeps the history. */
-  readonly own?: object;
+  readonly own?: { readonly isExact?: boolean; readonly tooLongAt?: number };
   /** Fields of each window. */
   readonly window?: object;
   /** The context's, which its windows fit unless a smaller one is asked for. */
@@ -47,6 +47,7 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
   const conversation = {
     context: 'chat',
     info: async () => null,
+    summaries: async () => ({}),
     async window(_format: string, smaller: number | null) {
       const shown = HISTORY.slice(-Math.max(1, Math.floor((smaller ?? budget) / 100)));
       const summary = setup.hasSummary ? [{ role: 'user', content: SUMMARY_PREFIX }] : [];
@@ -55,7 +56,8 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
       return { messages, fields: { version: 7, ...tokens, ...setup.window } };
     },
   };
-  const own = setup.own && { isExact: true, count: 41, conversation, ...setup.own };
+  const isExact = setup.own?.isExact ?? true;
+  const own = setup.own && { isExact, isLogged: isExact, count: 41, conversation, ...setup.own };
   const turn = {
     version: 7,
     budget,

@@ -411,7 +411,7 @@ function startJob(t: TestContext, results: unknown[] = [], bounds = {}) {
   };
   const scan = Promise.withResolvers<void>();
   const job = new SummaryJob({
-    writer: { step, close: async () => {}, complaint: null },
+    writer: { step, piecesOf: () => assert.fail(), close: async () => {}, complaint: null },
     concurrency: 2,
     leads: () => world.leads,
     configOf: () => ({ model: world.model, policy: { strategy: world.strategy } }) as ContextConfig,
