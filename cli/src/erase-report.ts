@@ -75,7 +75,10 @@ export function printText(outcomes: Outcome[], subject: Subject, warnings: strin
   const changed = outcomes.filter(({ purged, redacted }) => purged + redacted > 0);
   for (const name of namesOf(changed, 'whole', subject)) print(oneLine(name));
   for (const name of namesOf(changed, 'part', subject)) print(`${oneLine(name)} (in part)`);
-  const result = resultOf(outcomes, subject);
+  printResult(resultOf(outcomes, subject), warnings);
+}
+
+export function printResult(result: string, warnings: readonly string[]): void {
   if (warnings.length === 0) return print(`${result}.`);
   print(`${result}, but the erasure may be incomplete:`);
   for (const warning of warnings) print(`- ${oneLine(warning)}`);
@@ -92,8 +95,12 @@ export function printAsJson(outcomes: Outcome[], subject: Subject, warnings: str
   printJson({
     ...fieldsOf(outcomes),
     ...(subject.isAllTenants && { tenants }),
-    ...(warnings.length === 0 ? { status: 'done' } : { status: 'maybe_incomplete', warnings }),
+    ...statusOf(warnings),
   });
+}
+
+export function statusOf(warnings: readonly string[]): object {
+  return warnings.length === 0 ? { status: 'done' } : { status: 'maybe_incomplete', warnings };
 }
 
 function leftoverIds(outcomes: readonly Outcome[]): { leftover_ids?: string[] } {

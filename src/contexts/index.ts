@@ -9,6 +9,8 @@ export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';
 export type { CostCursor, CostsQuery } from './window/costs.ts';
 export { ERASED_AT_ONCE } from './commands/people/erase-person.ts';
+export { CONTENTS_AT_ONCE, FILES_AT_ONCE } from './commands/people/erase-contributions.ts';
+export type { Contributed } from './window/contributed.ts';
 export { authoredPage, othersPage, type AuthoredCursor, type AuthoredQuery } from './window/authored.ts';
 export { callIdsOf } from './commands/erase-messages.ts';
 export { keyOfRingRow } from './records/idempotency.ts';

@@ -1,6 +1,6 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
 import type { SeqRanges } from '../base/seq-ranges.ts';
-import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn, AuthoredCursor, AuthoredQuery, Share } from '../contexts/index.ts';
+import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn, AuthoredCursor, Contributed, AuthoredQuery, Share } from '../contexts/index.ts';
 import type { IdScope } from './id-scope.ts';
 import type { MeaningFields, TurnMeaning } from './meaning.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
@@ -166,6 +166,7 @@ export interface AuthoredAnswer {
   readonly seqs: SeqRanges;
   readonly unsure?: SeqRanges;
   readonly erased?: SeqRanges;
+  readonly contributed?: readonly Contributed[];
   /** Messages that stay may have her words. */
   readonly hasLeftovers?: boolean;
   /** She has only spoken first, and the share `whole` is wrong. */

@@ -1,7 +1,8 @@
 /** One page of a person's share in a context, for her erasure and her export. */
+import { holds } from '../base/seq-ranges.ts';
 import { authoredPage, isJoinedByOthers, othersPage, ownershipOf } from '../contexts/index.ts';
 import { readAuthor, shareOf, tracesOf, type AuthoredQuery } from '../contexts/index.ts';
-import type { ForkSource } from '../contexts/index.ts';
+import { erasedSeqs, type ForkSource } from '../contexts/index.ts';
 import type { AuthoredAnswer } from '../queries/index.ts';
 
 /** Throws ArchiveMiss. */
@@ -22,5 +23,8 @@ export function authoredAnswer(
   const { hasNameless, hasPosts, ...page } = authoredPage(source, query);
   const isOpener = isFirstSpeaker || tracesOf(readAuthor(rows, context, query.person)).isOpener;
   const hasLeftovers = page.unsure.length > 0 || (isOpener && hasNameless);
-  return { ...answer, ...page, hasLeftovers, hasPosts: isFirstSpeaker && hasPosts };
+  // The rows of a message keep their content for a moment after its erasure.
+  const erased = erasedSeqs(rows, context);
+  const contributed = page.contributed.filter(({ seq }) => !holds(erased, seq));
+  return { ...answer, ...page, contributed, hasLeftovers, hasPosts: isFirstSpeaker && hasPosts };
 }

@@ -3,8 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { minus, seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
-import { ERASED_AT_ONCE, firstFormatOf } from '../contexts/index.ts';
-import type { AuthoredCursor, Command, Reply, Share } from '../contexts/index.ts';
+import {
+  CONTENTS_AT_ONCE,
+  ERASED_AT_ONCE,
+  FILES_AT_ONCE,
+  firstFormatOf,
+} from '../contexts/index.ts';
+import type { AuthoredCursor, Command, Contributed, Reply, Share } from '../contexts/index.ts';
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
 import { encodeForCluster, type Router } from '../replication/index.ts';
@@ -42,6 +47,8 @@ interface PersonsShare {
   readonly seqs: SeqRanges;
   /** Her erased questions, which still have her id. */
   readonly erased: SeqRanges;
+  /** Others' messages that she has edited or voted on. */
+  readonly contributed: readonly Contributed[];
   /** The messages that an export leaves out of a whole context. */
   readonly others: SeqRanges;
   readonly hasLeftovers: boolean;
@@ -84,20 +91,42 @@ export class People {
     const hasLeftovers = pages.some((page) => page.hasLeftovers);
     const seqs = share === 'part' ? hers : [];
     const [erased, others] = [all('erased'), all('others')];
-    return { share, version, seqs, erased, others, hasLeftovers, hasPosts };
+    const contributed = pages.flatMap((page) => page.contributed ?? []);
+    return { share, version, seqs, erased, contributed, others, hasLeftovers, hasPosts };
   }
 
   /** Throws ApiError. */
   async erase(context: string, erasure: PersonErasure): Promise<PersonErased> {
     let share = await this.#purgeOwned(context, erasure);
     if (share !== 'part') return share === 'whole' ? 'purged' : 'left';
-    const read = await this.shareOf(context, erasure.person);
+    let read = await this.shareOf(context, erasure.person);
     const { hasPosts } = read;
     if (read.share === 'whole' || hasPosts)
       share = await this.#purgeOwned(context, erasure, { hasPosts });
     if (share === 'whole') return 'purged';
-    const isPart = share === 'part' && read.share === 'part';
-    return isPart ? this.#eraseMessages(context, erasure, read) : 'left';
+    if (share !== 'part') return 'left';
+    // Until a message is clean, each vote of another person copies her words into a new content.
+    while (read.share === 'part' && read.contributed.length > 0) {
+      if (!(await this.#eraseContributions(context, erasure, read.contributed))) return 'left';
+      read = await this.shareOf(context, erasure.person);
+    }
+    return read.share === 'part' ? this.#eraseMessages(context, erasure, read) : 'left';
+  }
+
+  /** False if a later call must continue. */
+  async #eraseContributions(
+    context: string,
+    { person, deadline }: PersonErasure,
+    contributed: readonly Contributed[],
+  ): Promise<boolean> {
+    for (const step of contributed.flatMap(stepsOf)) {
+      const command = { type: 'erase_contributions', context, person, ...step } as const;
+      const reply = await this.#proposeWhenListable(command, deadline);
+      if (mustWait(reply)) return false;
+      accepted(context, 'erase_contributions', reply);
+      if (performance.now() >= deadline) return false;
+    }
+    return true;
   }
 
   async #purgeOwned(
@@ -147,6 +176,18 @@ export class People {
     };
     await Promise.all(Array.from({ length: GROUP_COUNT }, (_, group) => inGroup(group)));
   }
+}
+
+/** The files go first: only her contents tell a resumed erasure that they were hers. */
+function stepsOf(message: Contributed): Contributed[] {
+  const [files, numbers] = [[...message.files], [...message.numbers]];
+  const steps: Contributed[] = [];
+  while (numbers.length > 0) {
+    const someFiles = files.splice(-FILES_AT_ONCE);
+    const someNumbers = files.length > 0 ? [] : numbers.splice(-CONTENTS_AT_ONCE);
+    steps.push({ ...message, files: someFiles, numbers: someNumbers });
+  }
+  return steps;
 }
 
 function mustWait(reply: Reply): boolean {

@@ -22,6 +22,7 @@ export function thawUrgency(command: Command): Urgency {
   const isErasure =
     command.type === 'clear' ||
     command.type === 'erase_author' ||
+    command.type === 'erase_contributions' ||
     (command.type === 'edit' && command.erase === true);
   return isErasure || command.type === 'tombstone' ? 'essential' : 'normal';
 }

@@ -12,6 +12,13 @@ import { OPERATOR, output, url } from './tenants-setup.ts';
 const nobody = inTenant(undefined);
 const copy = inTenant('copy');
 
+/** The output of an erasure that may be incomplete. */
+async function incomplete(key: string, line: string): Promise<string> {
+  const { code, out, err } = await cli(key, line);
+  assert.equal(code, 1, err);
+  return out;
+}
+
 /** Appends a question of `user`, and an answer that names nobody. */
 async function ask(id: string, user: string | null, text: string, client = acme) {
   const headers = user === null ? {} : { 'fastpaca-user': user };
@@ -105,14 +112,14 @@ test('erase tells whole from part beforehand, and what it may have missed afterw
   await assertRefused('acme', 'erase --user ada', plan, 2);
   await ask('own', 'ada', 'ADA-5', nobody);
   assert.match(
-    await output(OPERATOR, 'erase --user ada --yes'),
+    await incomplete(OPERATOR, 'erase --user ada --yes'),
     /^own\nErased 1 conversation of the user ada .*may be incomplete:\n- tenants are left out/,
   );
   assert.equal(
     await output('acme', 'erase --user bob --yes'),
     "t-room (in part)\nErased 0 conversations of the user bob in the tenant acme, and the user's messages in 1 shared conversation, from all replicas and the archive.\n",
   );
-  const limited = JSON.parse(await output('support', 'erase --user eve --prefix t -y --json'));
+  const limited = JSON.parse(await incomplete('support', 'erase --user eve --prefix t -y --json'));
   assert.equal(limited.status, 'maybe_incomplete');
   assert.match(limited.warnings[0], /the key covers only/);
 });
@@ -125,15 +132,18 @@ test("erase passes on the node's warning", async (t) => {
     response.writeHead(answer.status, { 'content-type': 'application/json' });
     response.end(await answer.text());
   });
-  const ended = await run(['erase', '--user', 'eve', '-y', '--url', through]);
-  assert.match(outputOf(ended), /may be incomplete:\n- Old\.\n$/);
+  for (const line of ['erase --user eve', 'erase-tenant acme']) {
+    const ended = await run([...line.split(' '), '-y', '--url', through]);
+    assert.equal(ended.code, 1, ended.err);
+    assert.match(ended.out, /may be incomplete:\n- Old\.\n$/);
+  }
 });
 
 test('erase --all-tenants covers every tenant and the conversations without one', async () => {
   await ask('again', 'ada', 'ADA-6', nobody);
   await assertRefused('acme', 'erase --user ada --all-tenants -y', /no operator/);
   await assertRefused(OPERATOR, 'erase --user ada --all-tenants --tenant acme -y', /not both/, 2);
-  const result = JSON.parse(await output(OPERATOR, 'erase --user ada --all-tenants -y --json'));
+  const result = JSON.parse(await incomplete(OPERATOR, 'erase --user ada --all-tenants -y --json'));
   assert.deepEqual([result.conversations, result.redacted], [5, 4]);
   assert.deepEqual(result.leftover_ids.toSorted(), ['late', 'late', 't-room', 't-room']);
   for (const client of [nobody, acme, copy]) assert.deepEqual(await sharesOf(client, 'ada'), {});
@@ -141,7 +151,7 @@ test('erase --all-tenants covers every tenant and the conversations without one'
 });
 
 test('a repeated erasure names the rooms that may still have her words', async () => {
-  const said = await output('acme', 'erase --user ada --yes');
+  const said = await incomplete('acme', 'erase --user ada --yes');
   assert.match(
     said,
     /incomplete:\n- .*words in: late, t-room\. .*\n- Look at "late", "t-room" with/,

@@ -2,14 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seqsOf } from '../../src/base/seq-ranges.ts';
-import { billedIn, decodeTerm, departedHashes, erasedSeqs } from '../../src/contexts/index.ts';
-import { leftoversTerm, ownershipOf, personHash, RESERVED_MS } from '../../src/contexts/index.ts';
-import { POSITION_FORMAT, ROOM_FORMAT, type Command } from '../../src/contexts/index.ts';
-import { DEFAULT_CONFIG, type AuthoredQuery } from '../../src/contexts/index.ts';
-import { authoredAnswer } from '../../src/reads/share-of-person.ts';
-import { People } from '../../src/service/people.ts';
+import { billedIn, DEFAULT_CONFIG, departedHashes } from '../../src/contexts/index.ts';
+import { ownershipOf, personHash, RESERVED_MS } from '../../src/contexts/index.ts';
+import { POSITION_FORMAT, ROOM_FORMAT, TURN_FORMAT } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, type Command } from '../../src/contexts/index.ts';
 import * as made from '../support/contexts-fixture.ts';
 import { assistant, system, user } from '../support/contexts-fixture.ts';
+import { after, erase, isNamed, peopleOf } from './models/erase-person.ts';
 import {
   anonymous,
   edit,
@@ -25,40 +24,6 @@ import { stepOf } from './models/restores.ts';
 
 const TITLE = { title: 'My diagnosis' };
 const announcement = () => made.message('announcement', [made.text('Release 2 is out.')]);
-
-function peopleOf(store: Store): People {
-  const read = async (id: string, { query }: { query: AuthoredQuery }) => {
-    const header = store.header(id) ?? assert.fail();
-    const answer = authoredAnswer({ rows: store, id, header, config: store.configOf(id) }, query);
-    return { body: Buffer.from(JSON.stringify(answer)) };
-  };
-  return new People({
-    reads: { read } as never,
-    router: { propose: () => assert.fail(), hasFormat: () => true },
-    propose: async (command) => store.run(command, ++store.now).reply,
-  });
-}
-
-function isNamed(store: Store, person: string, context = 'c'): boolean {
-  const row = decodeTerm(store.get('metadata', leftoversTerm('', person), ''));
-  return row?.contexts?.includes(context) === true;
-}
-
-/** Such as `1,2, named`: the erased messages, and whether the context is among her leftovers. */
-async function erase(store: Store, person = 'ada', context = 'c'): Promise<string> {
-  const erasure = { person, updatedBefore: null, deadline: Number.POSITIVE_INFINITY };
-  const result = await peopleOf(store).erase(context, erasure);
-  if (result !== 'redacted') return result;
-  assert.equal(store.isIndexed(person, context), false);
-  assert.doesNotMatch(JSON.stringify(store.configOf(context).ownership), new RegExp(person));
-  const seqs = seqsOf(erasedSeqs(store, context)).join() || 'nothing';
-  return isNamed(store, person, context) ? `${seqs}, named` : seqs;
-}
-
-function after(store: Store, person: string, command: Command): Store {
-  assert.equal(store.send(person, command), 'ok');
-  return store;
-}
 
 function vote(store: Store, person: string, seq: number): Store {
   const patch = { idText: new Uint8Array(), patchText: json({ vote: 1 }), bytesMax: 10_000 };
@@ -80,6 +45,14 @@ function released(write: (store: Store) => Store): Store {
   const store = fresh();
   store.format = POSITION_FORMAT;
   write(store).format = ROOM_FORMAT;
+  return store;
+}
+
+/** Written by 0.5.0, which stored no editors or voters, and then upgraded. */
+function withoutContributions(write: (store: Store) => Store): Store {
+  const store = fresh();
+  store.format = TURN_FORMAT;
+  write(store.put('').say('ada').say('bob')).format = COMMAND_FORMAT;
   return store;
 }
 
@@ -120,18 +93,30 @@ const ERASURES: Record<string, [() => Store, string, person?: string]> = {
   ],
   'she asked first in the room that Bob has created': [
     () => fresh().put('bob', TITLE).say('ada'),
-    '1, named',
+    '1',
   ],
   "the gateway's fields are its only metadata": [() => hers({ app: 'shop' }).say('bob'), '1,2'],
-  'she has set its title': [() => room().put('cy', TITLE), 'nothing, named', 'cy'],
-  'a moderator has renamed an empty room': [
-    () => byBackend().put('cy', TITLE),
+  'a backend has given her room a title': [() => room().put('', TITLE), '1, named'],
+  'she has set its title': [() => room().put('cy', TITLE), 'nothing', 'cy'],
+  'she has set its title in 0.5.0': [
+    () => withoutContributions((store) => store.put('cy', TITLE)),
     'nothing, named',
     'cy',
   ],
+  'Bob has replaced her title of 0.5.0': [
+    () => withoutContributions((store) => store.put('cy', TITLE)).put('bob', { title: 'Lunch' }),
+    'nothing',
+    'cy',
+  ],
+  'she has voted in 0.5.0': [
+    () => withoutContributions((store) => vote(store, 'cy', 2)),
+    'nothing, named',
+    'cy',
+  ],
+  'a moderator has renamed an empty room': [() => byBackend().put('cy', TITLE), 'nothing', 'cy'],
   'a moderator has edited its prompt': [
     () => after(byBackend(), 'cy', edit('cy', 1)),
-    'nothing, named',
+    'nothing',
     'cy',
   ],
   'Bob has only rewound it': [
@@ -143,9 +128,9 @@ const ERASURES: Record<string, [() => Store, string, person?: string]> = {
     'nothing, named',
   ],
   'Bob votes before that': [() => repeat(vote(anonymous(), 'bob', 2), 'ada'), 'nothing, named'],
-  'a moderator has edited': [() => after(room(), 'cy', edit('cy', 2)), 'nothing, named', 'cy'],
+  'a moderator has edited': [() => after(room(), 'cy', edit('cy', 2)), 'nothing', 'cy'],
   'her message was moderated': [() => after(room(), 'cy', edit('cy', 1)), '1'],
-  "she has voted on Bob's message": [() => vote(room(), 'ada', 2), '1, named'],
+  "she has voted on Bob's message": [() => vote(room(), 'ada', 2), '1'],
   'she has voted on her own answer': [
     () => vote(fresh().say('bob').say('ada').say('', assistant()), 'ada', 3),
     '2,3',
@@ -178,7 +163,7 @@ test("a backend's channel is not its only speaker's", async () => {
 });
 
 test('an erasure names the room whose title may be hers', async () => {
-  const store = hers(TITLE).say('bob', assistant());
+  const store = hers().put('', TITLE).say('bob', assistant());
   assert.equal(await erase(store), '1,2, named');
   assert.equal(await erase(store), 'left');
   assert.ok(isNamed(store, 'ada'));
@@ -206,7 +191,7 @@ test('her fork of a room is hers until another person writes in it', async () =>
   assert.equal(await erase(forked(), 'cy', 'f'), 'purged');
   assert.equal(await erase(forked(), 'bob', 'f'), '2');
   const joined = after(forked(), 'bob', inFork(made.append([{ ...user(), author: 'bob' }])));
-  assert.equal(await erase(joined, 'cy', 'f'), 'nothing, named');
+  assert.equal(await erase(joined, 'cy', 'f'), 'nothing');
 });
 
 test('the fork of her chat is named, even if a vote has made that shared', async () => {
@@ -215,7 +200,7 @@ test('the fork of her chat is named, even if a vote has made that shared', async
 });
 
 test('a restore keeps the editors and the leftovers of a room', async () => {
-  const saved = after(room().put('ada', TITLE), 'cy', edit('cy', 2));
+  const saved = withoutContributions((old) => after(old.put('ada', TITLE), 'cy', edit('cy', 2)));
   await erase(saved);
   const step = stepOf(saved);
   const store = fresh();

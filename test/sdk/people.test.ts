@@ -54,13 +54,15 @@ test('a missing user widens no listing and no erasure', async () => {
   assert.deepEqual(sent, []);
 });
 
-test('an erasure sums the counts of its steps, and returns the warning', async () => {
+test('an erasure sums the counts of its steps, and returns and logs the warning', async (t) => {
+  const warn = t.mock.method(console, 'warn', () => undefined);
   const done = new Response(null, { status: 204, headers: { 'fastpaca-warning': 'Some.' } });
   const { client } = scripted((_, number) =>
     number > 2 ? done : Response.json({ purged: number, redacted: 2 }, { status: 202 }),
   );
   const erased = await client.eraseContexts({ user: 'ada' });
   assert.deepEqual(erased, { purged: 3, redacted: 4, warning: 'Some.' });
+  assert.equal(warn.mock.callCount(), 1);
 });
 
 test('a write that was not applied is repeated with its age too, and a read without', async () => {

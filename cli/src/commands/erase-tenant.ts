@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { coversAll, forbidden } from '../access.ts';
 import { authorize, isJson, tenantName, tenantOf, transportOf } from '../connection.ts';
+import { printResult, statusOf } from '../erase-report.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { listIds } from '../listing.ts';
@@ -33,9 +34,13 @@ export function eraseTenant(program: Command): void {
       const what = count === null ? 'all conversations' : counted(count, 'conversation');
       await confirmAll(command, ids ?? [], `Erase ${what} of the tenant ${tenant} for good?`);
       const transport = await transportOf(command, tenant);
-      await eraseAll(transport, { path: `/tenants/${encodeURIComponent(tenant)}` }, count);
-      if (isJson(command)) printJson({ tenant, conversations: count, status: 'done' });
-      else if (count === 0) print(`The tenant ${tenant} has no conversations. Check its name.`);
-      else print(`Erased ${what} of the tenant ${tenant} from all replicas and the archive.`);
+      const call = { path: `/tenants/${encodeURIComponent(tenant)}` };
+      const { warning } = await eraseAll(transport, call, count);
+      const warnings = warning === null ? [] : [warning];
+      const result = `Erased ${what} of the tenant ${tenant} from all replicas and the archive`;
+      if (isJson(command)) printJson({ tenant, conversations: count, ...statusOf(warnings) });
+      else if (count !== 0 || warning !== null) printResult(result, warnings);
+      else print(`The tenant ${tenant} has no conversations. Check its name.`);
+      if (warning !== null) process.exitCode = ExitCode.refused;
     });
 }

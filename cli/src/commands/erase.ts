@@ -16,8 +16,8 @@ import { metadataField, type Metadata } from './ls.ts';
 import { assertConfirmed } from './rm.ts';
 
 const HELP = `
-A user's own conversations go whole. Shared ones lose her messages and the answers to them.
-The command names those in which a title or another's message may still have her words.
+A user's own conversations go whole. Shared ones lose her messages, the answers to them,
+and her titles, edits and votes. If some of her words may remain, it says where and exits with 1.
 Deleted conversations are erased too. Only a restore from a backup can use their ids again.
 Run it again after an interruption: it continues.
 
@@ -117,6 +117,7 @@ async function run(command: Command, options: Options): Promise<void> {
   }
   if (isJson(command)) printAsJson(outcomes, subject, [...warnings]);
   else printText(outcomes, subject, [...warnings]);
+  if (warnings.size > 0) process.exitCode = ExitCode.refused;
 }
 
 /** The first session acts in no tenant. */

@@ -123,6 +123,7 @@ export class Client {
     const counts = { purged: 0, redacted: 0 };
     for (let ms = 200; ; ms = Math.min(1.2 * ms, 2000)) {
       const { body, warning } = await this.#transport.sendForWarning<Partial<typeof counts> | null>({ ...call, method: 'DELETE' });
+      if (warning !== null) console.warn(`The erasure may have missed something: ${warning}`);
       if (body === null) return { ...counts, warning };
       counts.purged += body.purged ?? 0;
       counts.redacted += body.redacted ?? 0;

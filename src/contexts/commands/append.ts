@@ -213,7 +213,7 @@ export function patchMessage(tx: Transaction, command: CommandOf<'patch_message'
   const growth = metadataText.length - message.metadataText.length;
   if (meetsStandIn || (growth > 0 && row.metadataEnd - row.roleStart + growth > bytesMax)) return { ok: false, code: 'message_full', bytesMax };
   const fields = { seq, idText, ifVersion: -1, model: config.model, erase: false };
-  return edit(tx, { type: 'edit', context, ...fields, message: { ...message, metadataText } });
+  return edit(tx, { type: 'edit', context, ...fields, message: { ...message, metadataText, contributions: undefined } });
 }
 
 interface Added {

@@ -55,6 +55,7 @@ export function versionWith({ rows, context }: Target, seq: number, message: New
   const isSame =
     hasSameContent(before, message) &&
     equalBytes(before.metadataText, message.metadataText) &&
+    (message.contributions === undefined || message.contributions.editor === (before.contributions?.editor ?? '')) &&
     (message.idText.length === 0 || equalBytes(before.idText, message.idText));
   return isSame ? (row.edit?.version ?? row.version) : 0;
 }
@@ -63,7 +64,7 @@ function hasSameContent(before: NewMessage, message: NewMessage): boolean {
   return (before.tokens === message.tokens || !message.tokensGiven) && equalBytes(before.partsText, message.partsText) && equalBytes(before.roleText, message.roleText);
 }
 
-/** Replaces the content of a current message at its place. Without a new id it keeps its own. */
+/** Replaces the content of a current message at its place. Without a new id it keeps its own. Contributions are derived unless `given` has them. */
 export function replaceMessage(tx: Transaction, seq: number, given: NewMessage): Changed {
   const target = tx.target();
   const { rows, context, header, stampMs } = target;
@@ -75,7 +76,11 @@ export function replaceMessage(tx: Transaction, seq: number, given: NewMessage):
   const isMetadata = hasRule(target.format, 'metadataEdits') && hasSameContent(before, given);
   const idText = given.idText.length === 0 ? before.idText : given.idText;
   const editor = hasRule(target.format, 'editsKeepAuthors') ? undefined : given.author;
-  const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText, carried: row.carried };
+  const { ownership = UNOWNED } = target.config;
+  // A model call also carries text that is not its caller's, such as the backend's system prompt.
+  const sender = tx.command.type === 'call_begin' && !given.author ? '' : tx.contributor;
+  const contributions = given.contributions ?? tx.contributions.after(row, { message: given, sender, keepsContent: isMetadata, ownership });
+  const message = { ...(isMetadata ? before : { ...given, author: editor ?? personOf(row, ownership) }), idText, metadataText: given.metadataText, carried: row.carried, contributions };
   const version = header.version + 1;
   const calls = new CallTracker(rows, target, new Removals(rows, context));
   // A result must not be in the window without its call.

@@ -59,7 +59,7 @@ function hasSummaryOfRequest(tx: Transaction): boolean {
 }
 
 /** The first version whose compaction may have seen the message. */
-function firstVersionWith({ rows, context, header }: Target, seq: number): number {
+export function firstVersionWith({ rows, context, header }: Target, seq: number): number {
   const added = Math.max(1, versionOfSeq(rows, context, seq));
   // A fork or a restore gives its copied replacement a version below those of the messages that
   // remained in the window, although the replacement may have been written after them. So a message

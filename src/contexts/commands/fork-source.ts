@@ -10,6 +10,7 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import type { Reply } from '../records/outcome.ts';
+import { withMetadata } from '../records/people/contributions.ts';
 import { afterMetadata, ownershipOf } from '../records/people/ownership.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
 import { lastCompaction } from '../window/refill.ts';
@@ -36,6 +37,8 @@ export interface ForkQuery {
   readonly fromSeq: number;
   /** JSON text that replaces the source's metadata; null keeps them. */
   readonly metadata: Uint8Array | null;
+  /** The writer of the values that `metadata` adds. Needs CHOICE_FORMAT. */
+  readonly contributor?: string;
   /** The copy gets an ownership even if the source has none. Needs POSITION_FORMAT. */
   readonly hasOwnership?: boolean;
   /** The cluster has the rule `carriedAskers`. */
@@ -125,11 +128,11 @@ interface PlanInput {
   readonly config: ContextConfig;
 }
 
-function configOfCopy({ config, header }: ForkSource, { metadata, hasOwnership = false }: ForkQuery): ContextConfig {
+function configOfCopy({ config, header }: ForkSource, { metadata, hasOwnership = false, contributor = '' }: ForkQuery): ContextConfig {
   const metadataText = metadata ?? config.metadataText;
   if (!hasOwnership && config.ownership === undefined) return { ...config, metadataText };
   const ownership = afterMetadata(ownershipOf(config), { before: config.metadataText, after: metadataText, by: 'fork', stampMs: header.updatedAt });
-  return { ...config, metadataText, ownership };
+  return { ...withMetadata(config, { metadataText, person: contributor }), ownership };
 }
 
 function planOf(source: ForkSource, { seq, current, config: copiedConfig }: PlanInput): ForkPlan {

@@ -7,6 +7,7 @@ import { encodeConfig, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules,
 import { CALL_FORMAT, hasRule } from '../records/format-rules.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
+import { withContributors, withMetadata } from '../records/people/contributions.ts';
 import { refuse, windowEvent } from '../records/outcome.ts';
 import type { Reply, Target } from '../records/outcome.ts';
 import { mayLeaveRoom } from '../window/refill.ts';
@@ -33,7 +34,7 @@ export function renewSettings<C extends { readonly renewal?: Put }>(tx: Transact
 
 export function create(tx: Transaction, settings: CommandOf<'put'>['settings']): Reply {
   const { rows, context, stampMs } = tx;
-  const config = configAfter(DEFAULT_CONFIG, settings, settingsFormat(tx));
+  const config = configAfter(tx, DEFAULT_CONFIG, settings);
   if (!validConfig(config)) return refuse('invalid_command');
   const header = { ...newHeader(stampMs), ...(tx.has('windowFloor') ? { rules: NEW_RULES } : {}) };
   tx.write([...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config)]);
@@ -48,7 +49,7 @@ function changeSettings(tx: Transaction, { settings, ifConfigRevision, mustExist
   const { configRevision, window } = before;
   const expectsNone = hasRule(format, 'putIfAbsent') && ifConfigRevision === 0 && !mustExist;
   if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return { ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision };
-  const next = configAfter(config, settings, settingsFormat(tx));
+  const next = configAfter(tx, config, settings);
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
   if (equalBytes(encodeConfig({ dialect: '', ...config }), encodeConfig({ dialect: '', ...next }))) return reply;
@@ -70,10 +71,13 @@ function settingsFormat(tx: Transaction): number {
 }
 
 /** Without `setBy`, only `givenBudget` can record that somebody has chosen the default budget. */
-function configAfter(config: ContextConfig, settings: Partial<ContextConfig>, format: number): ContextConfig {
+function configAfter(tx: Transaction, config: ContextConfig, settings: Partial<ContextConfig>): ContextConfig {
   const { tokenBudget } = DEFAULT_CONFIG;
-  const isChosen = hasRule(format, 'chosenDefaultBudget') && settings.setBy === undefined && settings.tokenBudget === tokenBudget;
-  return { ...withSettings(config, settings), ...(isChosen && { givenBudget: tokenBudget }) };
+  const isChosen = hasRule(settingsFormat(tx), 'chosenDefaultBudget') && settings.setBy === undefined && settings.tokenBudget === tokenBudget;
+  const { metadataText = config.metadataText, contributors, ...others } = settings;
+  const next = { ...withSettings(config, others), ...(isChosen && { givenBudget: tokenBudget }) };
+  // Only a step of a person's erasure brings the contributors.
+  return contributors === undefined ? withMetadata(next, { metadataText, person: tx.contributor }) : withContributors(next, { metadataText, contributors });
 }
 
 /** Settings that may leave room make a refill due. Reports of the former model say nothing about the next one. */

@@ -34,6 +34,8 @@ export function restoreMessages(tx: Transaction, { messages, erasedVersion }: Co
   const target = tx.target();
   const { rows, context, header, stampMs } = target;
   const reply = { ok: true, type: 'restore_messages' } as const;
+  // A person's erasure edits messages in a deleted room too.
+  if (header.status === 'tombstoned' && !tx.has('contributions')) return refuse('context_tombstoned');
   if (messages.length > MESSAGES_MAX) return refuse('invalid_command');
   if (messages.length === 0 && header.rules !== undefined) {
     tx.setHeader(withRules(header, { restoreAt: stampMs + ARCHIVE_RETRY_MS }));

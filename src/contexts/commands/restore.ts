@@ -166,6 +166,7 @@ function withRows(before: Restoring, rows: Step['rows'], format: number): Restor
     const rule = RESTORED_TABLES[table];
     if (rule?.keys !== typeof key || rule.decode?.(value) === null) return null;
     if (table === 'cut' && !hasKnownRuns(decodeCut(value)?.before, format)) return null;
+    if (hasUnknownContributions(rule, value, format)) return null;
     if (typeof key !== 'number') continue;
     if (!Number.isSafeInteger(key + 1)) return null;
     if (table !== 'message' && table !== 'cut' && table !== 'cost') continue;
@@ -173,6 +174,16 @@ function withRows(before: Restoring, rows: Step['rows'], format: number): Restor
     if (next[table].length > BOUNDS_MAX) return null;
   }
   return next;
+}
+
+/** Older replicas cannot decode a message with contributions, and refuse the step. */
+function hasUnknownContributions(
+  { decode }: TableRule,
+  value: Uint8Array,
+  format: number,
+): boolean {
+  if (decode !== decodeMessageRow || hasRule(format, 'contributions')) return false;
+  return decodeMessageRow(value)?.contributions !== undefined;
 }
 
 /** Older replicas cannot decode a run with `allTools` or `spared`, and refuse the step. */
@@ -230,7 +241,8 @@ function finish(tx: Transaction, step: Step, received: Received): Reply {
  * Whether replicas at this command format can decode the settings' ownership. Older replicas refuse
  * the step if they cannot, so newer ones must refuse it too.
  */
-function isKnownIn(format: number, { ownership, setBy }: ContextConfig): boolean {
+function isKnownIn(format: number, { ownership, setBy, contributors }: ContextConfig): boolean {
+  if (contributors !== undefined) return hasRule(format, 'contributions');
   if (setBy !== undefined) return hasRule(format, 'storedSetters');
   if (ownership === undefined) return true;
   return hasRule(format, predatesRooms(ownership) ? 'ownership' : 'roomOwners');

@@ -48,6 +48,7 @@ import { stopWithdrawnDrafts } from './consequences/withdrawn-questions.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
+import { eraseContributions } from './people/erase-contributions.ts';
 import { eraseAuthor, purgeOwned, setFence } from './people/erase-person.ts';
 import { forgetDepartures, noteDepartures } from './people/note-departures.ts';
 import { noteErasure, undoErasure } from './people/note-erasure.ts';
@@ -355,6 +356,15 @@ const COMMANDS: { readonly [T in Command['type']]: Row<CommandOf<T> & Command> }
     followedBy: WRITE,
     hasContent: true,
   },
+  /** Erases a person's edits and votes in one message of a room. Step: edit. */
+  erase_contributions: {
+    kind: 'compound',
+    cold: thawFirst,
+    needs: ANY_STATE,
+    run: eraseContributions,
+    followedBy: [...WRITE, ...ERASURE, stopWithdrawnDrafts],
+    hasContent: true,
+  },
   /** Replaces or deletes rows of erased messages. */
   erase_rows: {
     kind: 'simple',
@@ -463,7 +473,7 @@ const COMMANDS: { readonly [T in Command['type']]: Row<CommandOf<T> & Command> }
   restore_messages: {
     kind: 'simple',
     cold: thawFirst,
-    needs: ACTIVE,
+    needs: VISIBLE,
     run: restoreMessages,
     followedBy: SIMPLE,
     hasContent: true,

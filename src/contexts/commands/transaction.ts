@@ -16,6 +16,7 @@ import { hasRule, stepFormat, type Rule } from '../records/format-rules.ts';
 import { MessageIds } from '../records/message-ids.ts';
 import type { ContextEvent, Outcome, Refusal, Reply, Target } from '../records/outcome.ts';
 import { decodeRemovals } from '../records/past-messages.ts';
+import { ContributionTracker } from '../records/people/contributions.ts';
 import { headerWrite } from '../records/tables.ts';
 import type { IdIndex, Removed, RowKey, Rows, Table, Write } from '../records/tables.ts';
 import type { CutHead, WindowView } from '../records/window-history.ts';
@@ -136,6 +137,7 @@ export class Transaction {
   readonly index: number | undefined;
   /** Shared by all edits of the entry. */
   readonly recount = new Recount();
+  readonly contributions = new ContributionTracker();
   readonly erasures = new PendingErasures();
   /** Cache of the stored cuts that the entry's erasures search, by number. */
   storedCuts: Map<number, CutHead | null> | undefined;
@@ -182,6 +184,11 @@ export class Transaction {
 
   has(rule: Rule): boolean {
     return hasRule(this.#format, rule);
+  }
+
+  /** The person who is stored as the writer of the entry's contributions; '' for nobody. */
+  get contributor(): string {
+    return this.has('contributions') ? (this.command.origin?.person ?? '') : '';
   }
 
   get rows(): Snapshot {

@@ -307,6 +307,8 @@ const COMMANDS = {
   note_erasure: record({ digest: STRING, scope: list(UINT) }),
   /** Replaces the person's erasures up to `upToMs` by `kept`. */
   undo_erasure: record({ digest: STRING, upToMs: UINT, kept: list(PAST_ERASURE) }),
+  /** Erases her edits and votes in one message. The fields are those of window/contributed.ts. Needs CHOICE_FORMAT. */
+  erase_contributions: record({ person: STRING, seq: UINT, numbers: list(UINT), earlier: UINT_OR_NONE, files: list(STRING) }),
 } as const;
 
 /** The request behind a client's command. Only a cluster in POSITION_FORMAT gets it, whatever the command's own format. */

@@ -6,6 +6,7 @@ import { AS_COUNTED, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, valid
 import { fittedBudget, MODEL_FIT, NO_BUDGET } from './calls/model-fit.ts';
 import { APP_LINK, linkAfter } from './calls/app-link.ts';
 import { OWNERSHIP } from './people/ownership.ts';
+import { CONTRIBUTORS } from './message.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withOptionals, withTrailing } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
@@ -37,7 +38,9 @@ const SETTER = oneOf<Setter>('default', 'app', 'model', 'caller');
 const SETTERS = record({ tokenBudget: SETTER, limit: SETTER, policy: SETTER, ttlSeconds: SETTER });
 export interface Setters extends ValueOf<typeof SETTERS> {}
 /** `setBy`: from CHOICE_FORMAT on. Read it with `settersOf`. */
-export const CONFIG = withOptional(OWNED_CONFIG, 'setBy', SETTERS, 5);
+const SET_CONFIG = withOptional(OWNED_CONFIG, 'setBy', SETTERS, 5);
+/** `contributors`: of the metadata (people/contributions.ts). From CHOICE_FORMAT on. No `put` names it. */
+export const CONFIG = withOptional(SET_CONFIG, 'contributors', CONTRIBUTORS, 6);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */

@@ -169,6 +169,8 @@ const FIRST_FORMAT = {
   boundedWithdrawals: CHOICE_FORMAT,
   /** A report of very many messages is taken to fill the budget (commands/usage-reports.ts). */
   boundedReports: CHOICE_FORMAT,
+  /** Rows store who has edited, voted or set metadata, for her erasure (people/contributions.ts). */
+  contributions: CHOICE_FORMAT,
   /** Cuts keep open calls, directives and an agent's task (src/messages/must-keep.ts). */
   keptByCuts: CHOICE_FORMAT,
   /**

@@ -3,8 +3,8 @@
  * never parses any. Text from clients stays the bytes that came in (`…Text`: UTF-8 JSON text), and answers copy it.
  */
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
-import { BOOL, list, oneOf, Reader, record, STRING, Writer } from '../../base/codec.ts';
-import type { Codec } from '../../base/codec.ts';
+import { ASCENDING, BOOL, list, oneOf, Reader, record, STRING, Writer } from '../../base/codec.ts';
+import type { Codec, ValueOf } from '../../base/codec.ts';
 import { PartRole } from '../../messages/tool-parts.ts';
 import { KINDS as TURN_KINDS, type Askers, type Kind } from '../../messages/turns.ts';
 
@@ -104,6 +104,13 @@ const PARTS: Codec<readonly PartInfo[]> = {
   },
 };
 
+/** The people who have written values of some metadata, with the positions of those values (people/contributions.ts). */
+export const CONTRIBUTORS = list(record({ person: STRING, values: ASCENDING }));
+export type Contributors = ValueOf<typeof CONTRIBUTORS>;
+/** Others than its author who have written in a message. `editor`: of its role and parts, or ''. */
+const CONTRIBUTIONS = record({ editor: STRING, contributors: CONTRIBUTORS });
+export interface Contributions extends ValueOf<typeof CONTRIBUTIONS> {}
+
 /** A validated message. */
 export interface NewMessage {
   /** JSON string literal of the role, quotes included. */
@@ -125,6 +132,8 @@ export interface NewMessage {
   readonly author?: string | undefined;
   /** Only rows have it, and no command (commands/people/moved-answers.ts). Needs TURN_FORMAT. */
   readonly carried?: Askers | undefined;
+  /** Only rows have it, too. Needs CHOICE_FORMAT. */
+  readonly contributions?: Contributions | undefined;
 }
 
 /** Whether these milliseconds since the epoch are in the years 1 to 9999. */
@@ -261,6 +270,7 @@ export interface MessageRow extends Omit<StoredWith, 'links'> {
   /** '': none. */
   readonly author: string;
   readonly carried?: Askers;
+  readonly contributions?: Contributions;
   readonly tokens: number;
   readonly tokensGiven: boolean;
   readonly roleKind: RoleKind;
@@ -291,6 +301,8 @@ const WITH_AUTHOR = 4;
 export const WITH_SKELETON = 8;
 /** Added if carried askers follow. */
 const WITH_CARRIED = 16;
+/** Added if contributions follow. */
+const WITH_CONTRIBUTIONS = 32;
 const CARRIED: Codec<Askers> = record({ askers: list(STRING), hasUnknown: BOOL });
 const SKELETON: Codec<Skeleton> = record({ kind: oneOf(...TURN_KINDS), author: STRING });
 const TOKENS_GIVEN = 8;
@@ -301,11 +313,12 @@ const ERASED = 128;
 const ROLE_KINDS = Object.values(RoleKind);
 
 export function encodeMessageRow(message: NewMessage, stored: StoredWith): Uint8Array {
-  const { roleKind, parts, tokensGiven, author = '', carried } = message;
+  const { roleKind, parts, tokensGiven, author = '', carried, contributions } = message;
+  const hasContributions = contributions !== undefined && (contributions.editor !== '' || contributions.contributors.length > 0);
   const texts = [message.roleText, message.idText, message.partsText, message.metadataText];
   const writer = new Writer(texts.reduce((sum, text) => sum + text.length, 64 + author.length + parts.length * 24 + stored.links.length * 16));
   const { stampMs, writtenMs = stampMs } = stored;
-  writer.byte((stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES) | (author === '' ? 0 : WITH_AUTHOR) | (stored.skeleton === undefined ? 0 : WITH_SKELETON) | (carried === undefined ? 0 : WITH_CARRIED));
+  writer.byte((stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES) | (author === '' ? 0 : WITH_AUTHOR) | (stored.skeleton === undefined ? 0 : WITH_SKELETON) | (carried === undefined ? 0 : WITH_CARRIED) | (hasContributions ? WITH_CONTRIBUTIONS : 0));
   const calls = parts.some(({ role }) => role === PartRole.call);
   writer.byte(roleKind | (tokensGiven ? TOKENS_GIVEN : 0) | (beginsTurn(roleKind, parts) ? BEGINS_TURN : 0) | (calls ? CALLS : 0) | (stored.edit === undefined ? 0 : EDITED) | (stored.isErased === true ? ERASED : 0));
   writer.uint(stored.version);
@@ -314,6 +327,7 @@ export function encodeMessageRow(message: NewMessage, stored: StoredWith): Uint8
   if (author !== '') writer.string(author);
   if (stored.skeleton !== undefined) SKELETON.write(writer, stored.skeleton);
   if (carried !== undefined) CARRIED.write(writer, carried);
+  if (hasContributions) CONTRIBUTIONS.write(writer, contributions);
   writer.uint(message.tokens);
   writer.uint(stored.windowTokens);
   writer.uint(stored.windowCount);
@@ -343,9 +357,9 @@ export function decodeMessageRow(bytes: Uint8Array | undefined): MessageRow | nu
   return bytes === undefined ? null : decode(bytes, true);
 }
 
-/** Whether the row of a message has an author or carried askers, without decoding it. */
+/** Whether the row of a message has an author, carried askers or contributions, without decoding it. */
 export function namesPeople(bytes: Uint8Array): boolean {
-  return ((bytes[0] ?? 0) & (WITH_AUTHOR | WITH_CARRIED)) !== 0;
+  return ((bytes[0] ?? 0) & (WITH_AUTHOR | WITH_CARRIED | WITH_CONTRIBUTIONS)) !== 0;
 }
 
 /** Decodes a row that was cut off before its texts, at `roleStart`. The offsets of the texts are those in the whole row. */
@@ -356,7 +370,7 @@ export function decodeMessageHead(head: Uint8Array): MessageRow | null {
 function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const reader = new Reader(bytes);
   const firstByte = reader.byte();
-  const format = firstByte & ~(WITH_AUTHOR | WITH_SKELETON | WITH_CARRIED);
+  const format = firstByte & ~(WITH_AUTHOR | WITH_SKELETON | WITH_CARRIED | WITH_CONTRIBUTIONS);
   const flags = reader.byte();
   const version = reader.uint();
   const writtenMs = reader.uint();
@@ -364,6 +378,7 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const author = (firstByte & WITH_AUTHOR) === 0 ? '' : reader.string();
   const skeleton = (firstByte & WITH_SKELETON) === 0 ? undefined : SKELETON.read(reader);
   const carried = (firstByte & WITH_CARRIED) === 0 ? undefined : { carried: CARRIED.read(reader) };
+  const contributions = (firstByte & WITH_CONTRIBUTIONS) === 0 ? undefined : { contributions: CONTRIBUTIONS.read(reader) };
   const tokens = reader.uint();
   const windowTokens = reader.uint();
   const windowCount = reader.uint();
@@ -410,6 +425,7 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
     // Last, because V8 defines each field after a spread by a call of its runtime.
     ...edit,
     ...carried,
+    ...contributions,
     ...((flags & ERASED) === 0 ? {} : { isErased: true, ...(skeleton && { skeleton }) }),
   };
 }
@@ -435,6 +451,7 @@ export function messageOf(row: MessageRow): NewMessage {
     tokensGiven,
     ...(row.author !== '' && { author: row.author }),
     ...(row.carried && { carried: row.carried }),
+    ...(row.contributions && { contributions: row.contributions }),
   };
 }
 

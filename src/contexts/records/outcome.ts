@@ -28,6 +28,7 @@ type DetailedReply =
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
   | { readonly ok: true; readonly type: 'purge_owned'; /** `whole`: it was purged. */ readonly share: Share }
+  | { readonly ok: true; readonly type: 'erase_contributions' }
   | { readonly ok: true; readonly type: 'erase_author'; /** This command has removed her id. */ readonly isDone: boolean }
   | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean; /** Of the purged header. */ readonly root?: string }

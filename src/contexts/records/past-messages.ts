@@ -153,7 +153,8 @@ export function sharingRow(rows: Pick<Rows, 'get'>, context: string, seq: number
   return encodeMessageRow({ ...messageOf(row), partsText: encodeUtf8(String(number)), parts: [] }, { ...row, links: rowLinks(row) });
 }
 
-function storedFormer(rows: Pick<Rows, 'get'>, context: string, seq: number, number: number): MessageRow | null {
+/** Unlike `formerAt`, leaves parts that it shares with an earlier content out. */
+export function storedFormer(rows: Pick<Rows, 'get'>, context: string, seq: number, number: number): MessageRow | null {
   return decodeMessageRow(rows.get('former', context, formerKey(seq, number)));
 }
 

@@ -7,6 +7,7 @@ import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import { Turns, type Entry, type KnownTurn, type Log, type Turn } from '../../messages/turns.ts';
 import type { MessageRow } from '../records/message.ts';
 import { StoredLog, type LogSource } from '../records/turns/stored-log.ts';
+import { Contents, type Contributed } from './contributed.ts';
 
 /** Messages scanned per page. */
 const PAGE = 256;
@@ -45,11 +46,13 @@ export interface AuthoredPage {
   readonly seqs: SeqRanges;
   /**
    * Messages that an erasure leaves, although they may contain the person's words: others' messages
-   * that the person has edited, and messages whose owner is uncertain.
+   * that the person has edited in release 0.3.0, and messages whose owner is uncertain.
    */
   readonly unsure: SeqRanges;
   /** The person's questions that are already erased, but whose skeletons still name the person. */
   readonly erased: SeqRanges;
+  /** Others' messages that the person has edited or voted on. */
+  readonly contributed: readonly Contributed[];
   /** Some message that is not the person's has no author, and does not answer a named person. */
   readonly hasNameless: boolean;
   /** Some message that is not the person's has no author, and is not a system message. */
@@ -61,7 +64,7 @@ type Match = (person: string) => boolean;
 type Verdict = 'hers' | 'unsure' | 'not hers';
 
 export function authoredPage(source: Source, { person, from }: AuthoredQuery): AuthoredPage {
-  return new Scan(source, from, (author) => author === person).page();
+  return new Scan(source, from, (author) => author === person).page(person);
 }
 
 /** Like `authoredPage`, but finds the messages of everyone except `person`. */
@@ -80,6 +83,7 @@ class Scan {
     seqs: [] as SeqRanges,
     unsure: [] as SeqRanges,
     erased: [] as SeqRanges,
+    contributed: [] as Contributed[],
     hasNameless: false,
     hasPosts: false,
   };
@@ -101,11 +105,12 @@ class Scan {
     this.#turns = new Turns(log, from?.known);
   }
 
-  page(): AuthoredPage {
+  /** `contributor`: the person whose contributions to find. */
+  page(contributor?: string): AuthoredPage {
     const { lastSeq } = this.#source;
     const first = this.#cursor.seq;
     const end = Math.min(first + PAGE, lastSeq + 1);
-    for (let seq = first; seq < end; seq++) this.#visit(seq);
+    for (let seq = first; seq < end; seq++) this.#visit(seq, contributor);
     const next = { ...this.#cursor, seq: end, known: this.#turns.known };
     return { ...this.#found, next: end > lastSeq ? null : next };
   }
@@ -117,7 +122,7 @@ class Scan {
     return { ...entry, author: label(author), carried: labelled };
   }
 
-  #visit(seq: number): void {
+  #visit(seq: number, contributor: string | undefined): void {
     const found = this.#found;
     const row = this.#stored.rowAt(seq);
     if (row === null) return this.#add(seq, 'unsure');
@@ -133,11 +138,21 @@ class Scan {
     const hasHerEdit = verdict === 'not hers' && this.#namesHer(seq, row);
     this.#add(seq, hasHerEdit ? 'unsure' : verdict);
     this.#advance(entry);
+    if (verdict !== 'hers' && contributor !== undefined)
+      this.#addContributed(seq, row, contributor);
 
     if (verdict === 'hers' || entry.author !== '') return;
     found.hasPosts ||= entry.kind !== 'prompt';
     const answersOthers = entry.kind !== 'post' && turn?.askers.join() === OTHER;
     found.hasNameless ||= !answersOthers;
+  }
+
+  #addContributed(seq: number, row: MessageRow, person: string): void {
+    if (row.edit === undefined && row.contributions === undefined) return;
+    const contents = new Contents(this.#source, seq, row);
+    const contributed = contents.contributedBy(person);
+    if (contributed !== null) this.#found.contributed.push(contributed);
+    if (contents.hasUnknownValuesOf(person)) this.#add(seq, 'unsure');
   }
 
   #advance({ seq, kind, author }: Entry): void {

@@ -42,6 +42,7 @@ export class Store extends MemoryRows {
     const command = copyCommand(source, {
       ...query,
       carriesAskers,
+      contributor: hasRule(this.format, 'contributions') ? person : '',
       metadata: metadata && json(metadata),
     });
     assert.equal('ok' in command ? command.code : this.send(person, command), 'ok');

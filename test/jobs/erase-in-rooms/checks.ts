@@ -56,6 +56,10 @@ function checkHistory(story: Story, erasure: Erasure, entry: Entry, versions: st
 function checkCurrent(story: Story, entry: Entry, stored: StoredMessage | undefined): void {
   if (stored === undefined) return story.violate('a message is hidden', `message ${entry.seq}`);
   const author = stored.author ?? NOBODY;
+  // The erasure of its editor brings an earlier content back.
+  const text = JSON.stringify(stored);
+  const shown = entry.words.find(({ marker, isVote }) => !isVote && text.includes(marker));
+  if (shown) story.setContent(entry, { ...story.contentOf(entry), marker: shown.marker });
   if (author === entry.author) return;
   const detail = `message ${entry.seq} is by ${nameOf(author)}, not ${nameOf(entry.author)}`;
   story.violate('wrong author', detail);

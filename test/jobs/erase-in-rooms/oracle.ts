@@ -27,6 +27,7 @@ export interface Word {
   readonly marker: string;
   /** The editor or voter who wrote it into the message. */
   readonly by: string;
+  readonly isVote?: true;
 }
 
 export interface Entry {
@@ -231,10 +232,19 @@ export class Room {
 
   verdictOn(entry: Entry, person: string, word?: Word): Verdict {
     const verdict = verdictOf(entry.claims, person);
-    if (verdict === 'gone') return verdict;
-    if (verdict === 'gone or named' || word?.by === person) return 'gone or named';
+    if (verdict === 'gone' || word?.by === person) return 'gone';
+    if (verdict === 'gone or named') return verdict;
     const isClaimed = entry.copies.some(({ claims }) => everyoneIn(claims).includes(person));
-    return isClaimed || entry.isErased ? 'either' : 'kept';
+    const mayGo = word !== undefined && this.#mayGoWithContributions(entry, word, person);
+    return isClaimed || mayGo || entry.isErased ? 'either' : 'kept';
+  }
+
+  /** A removed message may go with her edit or vote, and so may a former vote on her edit. */
+  #mayGoWithContributions({ words, place }: Entry, word: Word, person: string): boolean {
+    const erased = words.filter(({ by }) => by === person || this.#erasedPeople.includes(by));
+    if (erased.includes(word) || (erased.length > 0 && place !== 'current')) return true;
+    const isFormerVote = word.isVote === true && word !== words.at(-1);
+    return isFormerVote && erased.some(({ isVote }) => isVote !== true);
   }
 
   /** `kept`: the draft goes on. */
@@ -254,14 +264,11 @@ export class Room {
     const isInDoubt = [...this.log, ...this.drafts].some(
       ({ claims }) => verdictOf(claims, person) === 'gone or named',
     );
-    const hasChangedOthers = this.log.some(
-      ({ author, words }) => author !== person && words.some(({ by }) => by === person),
-    );
     // A moved answer does not say for whom it is in doubt.
     const hasMovedDoubt = this.log.some(
       ({ hasMoved, kind, claims }) => hasMoved && kind !== 'post' && claims.doubtful.length > 0,
     );
-    if (isInDoubt || hasChangedOthers || hasMovedDoubt) return true;
+    if (isInDoubt || hasMovedDoubt) return true;
     // Nameless writes and the metadata may be those of the first asker.
     const hasNameless = this.hasCalls || this.log.some(({ author }) => author === NOBODY);
     return hasNameless && this.#firstAskers().includes(person);

@@ -105,7 +105,7 @@ export const edit: Step = async (story) => {
 export const vote: Step = async (story) => {
   const entry = targetIn(story);
   if (entry === undefined) return;
-  const word = { marker: story.newMarker(), by: story.person() };
+  const word = { marker: story.newMarker(), by: story.person(), isVote: true } as const;
   story.note(`${nameOf(word.by)} votes on ${entry.seq}`);
   const body = { metadata: { vote: word.marker } };
   await story.ok(`PATCH /messages/${entry.seq}/metadata`, body, word.by);

@@ -17,6 +17,9 @@ export interface Word {
   follows: string;
   /** It may be gone even if it is another's: a compaction, a draft's chunk, a former title, or one that a fork left out. */
   isOptional: boolean;
+  /** The first marker of its message. */
+  readonly message: string;
+  readonly isVote: boolean;
   readonly isTitle: boolean;
   readonly isCopy: boolean;
 }
@@ -65,7 +68,13 @@ export class Conversation {
   }
 
   add(marker: string, person: string, options: Partial<Word> = {}): void {
-    const flags = { isOptional: false, isTitle: false, isCopy: false };
+    const flags = {
+      message: marker,
+      isOptional: false,
+      isVote: false,
+      isTitle: false,
+      isCopy: false,
+    };
     this.words.push({ marker, person, by: person, follows: NOBODY, ...flags, ...options });
   }
 
@@ -84,7 +93,7 @@ export class Conversation {
   }
 
   personOf(marker: string): string {
-    return this.words.find((word) => word.marker === marker)?.person ?? NOBODY;
+    return this.#wordOf(marker)?.person ?? NOBODY;
   }
 
   /** A change of `user_id` merges two accounts. */
@@ -142,26 +151,54 @@ export class Conversation {
   /** The markers that an erasure of the person takes from this conversation. */
   erased(person: string): string[] {
     const isWhole = this.owner === person;
-    return this.words.flatMap((word) => (isWhole || word.person === person ? word.marker : []));
+    const isHers = (word: Word) => isWhole || word.person === person || word.by === person;
+    return this.words.filter(isHers).map(({ marker }) => marker);
   }
 
   /** The markers that it must leave. */
   kept(person: string): string[] {
     const erased = this.erased(person);
-    return this.words.flatMap(({ marker, isOptional }) =>
-      isOptional || erased.includes(marker) ? [] : marker,
+    const mayGo = this.#mayGoWithContributions(person);
+    return this.words.flatMap(({ marker, isOptional, message }) =>
+      isOptional || erased.includes(marker) || mayGo(marker, message) ? [] : marker,
     );
+  }
+
+  /**
+   * A removed message may go with her edit or vote, and so may a fork's copy of her edit. Votes on
+   * her edit may go with it.
+   */
+  #mayGoWithContributions(person: string): (marker: string, message: string) => boolean {
+    const shown = this.turns.flatMap(({ question, answer }) => [question, answer]);
+    const current = new Set(shown.map((marker) => this.#wordOf(marker)?.message));
+    const hers = this.words.filter(({ by, isTitle }) => by === person && !isTitle);
+    return (marker, message) =>
+      hers.some((word) => {
+        if (word.message !== message) return false;
+        if (!current.has(message)) return true;
+        return !word.isVote && (word.isCopy || this.#wordOf(marker)?.isVote === true);
+      });
+  }
+
+  #wordOf(marker: string): Word | undefined {
+    return this.words.find((word) => word.marker === marker);
+  }
+
+  /** Adds an edit of, or a vote on, the message that shows the marker `target`. */
+  change(target: string, marker: string, options: Pick<Word, 'by'> & Partial<Word>): void {
+    const message = this.#wordOf(target)?.message ?? target;
+    this.add(marker, this.personOf(target), { message, ...options });
   }
 
   /** Her erasure leaves words here that are hers, or may be. */
   mustBeNamed(person: string): boolean {
     if (this.owner === person) return false;
     const left = this.words.filter((word) => word.person !== person && !word.isOptional);
-    if (left.some(({ by, isCopy }) => by === person && !isCopy)) return true;
     if (left.some(({ follows }) => follows === person)) return true;
     if (this.#merged.includes(person)) return false;
     const askedFirst = this.#copiedAskers.length === 0 && this.#askers[0] === person;
-    return (this.creator === person || askedFirst) && left.some((word) => word.person === NOBODY);
+    const isAnonymous = (word: Word) => word.person === NOBODY && word.by === NOBODY;
+    return (this.creator === person || askedFirst) && left.some(isAnonymous);
   }
 
   /** Also where the store cannot tell: copies, former titles, nameless answers and merged accounts. */
@@ -169,7 +206,7 @@ export class Conversation {
     if (this.owner === person) return false;
     if (this.#merged.includes(person)) return true;
     const left = this.words.filter((word) => word.person !== person);
-    if (left.some(({ by, follows }) => by === person || follows === person)) return true;
+    if (left.some(({ follows }) => follows === person)) return true;
     const firstAsker = [...this.#copiedAskers, ...this.#askers].find((each) => each !== NOBODY);
     if (this.creator !== person && firstAsker !== person) return false;
     const hasUserId = this.named !== NOBODY || this.hasCalls;

@@ -146,11 +146,12 @@ const upsert: Write = async (writer, to) => {
 const edit: Write = async ({ site }, to) => {
   const turn = site.pick(to.turns);
   const person = to.personOf(turn.question);
-  const seq = await seqOf(site, to, turn.question);
+  const target = turn.question;
+  const seq = await seqOf(site, to, target);
   turn.question = site.marker('edit');
   delete turn.file;
   const by = site.pick([NOBODY, person]);
-  to.add(turn.question, person, { by });
+  to.change(target, turn.question, { by });
   const headers = await site.as(by);
   await site.ok(
     `PUT /contexts/${to.id}/messages/${seq}`,
@@ -165,7 +166,7 @@ export const moderate: Write = async ({ site, person }, to) => {
   const part = site.pick(['question', 'answer'] as const);
   const seq = await seqOf(site, to, turn[part]);
   const marker = site.marker('moderated');
-  to.add(marker, to.personOf(turn[part]), { by: person });
+  to.change(turn[part], marker, { by: person });
   turn[part] = marker;
   if (part === 'question') delete turn.file;
   const message = { question, answer }[part](marker);
@@ -175,7 +176,7 @@ export const moderate: Write = async ({ site, person }, to) => {
 export const vote: Write = async ({ site, person }, to) => {
   const target = site.pick(to.turns)[site.pick(['question', 'answer'] as const)];
   const marker = site.marker('vote');
-  to.add(marker, to.personOf(target), { by: person });
+  to.change(target, marker, { by: person, isVote: true });
   const request = `PATCH /contexts/${to.id}/messages/${await seqOf(site, to, target)}/metadata`;
   await site.ok(request, { metadata: { vote: marker } }, await site.as(person));
 };

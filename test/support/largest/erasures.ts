@@ -1,6 +1,7 @@
 /** The largest commands that delete a conversation, its messages, or a person. */
 import assert from 'node:assert/strict';
 import {
+  CONTENTS_AT_ONCE,
   decodeMessageRow,
   departedHashes,
   ERASED_AT_ONCE,
@@ -18,7 +19,7 @@ import { MESSAGES_MAX } from '../../../src/messages/message-limits.ts';
 import { CHAT, EDITED, THINNED, ROOM, WHOLE } from './conversations.ts';
 import { openCallsAndDrafts, queueErasures } from './messages.ts';
 import { append, assistant, fill, largestMetadata, NO_BYTES, put, reportOf } from './requests.ts';
-import { edit, one, text, user } from './requests.ts';
+import { edit, one, originOf, text, user } from './requests.ts';
 import { changingAll, CONTEXT, DAY_MS, on, times } from './stage.ts';
 import type { Case, Fields, Stage } from './stage.ts';
 
@@ -208,6 +209,24 @@ export const UNDONE_ERASURES: Case[] = [
     const kept = times(2 * SCOPES_MAX, (i) => ({ atMs: i, scope: widestScope(i) }));
     await stage.measure({ type: 'undo_erasure', context: '', digest: 'ada', upToMs: 0, kept });
     assert.equal(pastErasures(stage.rows, 'ada').length, SCOPES_MAX);
+  }),
+];
+
+export const ERASED_CONTRIBUTIONS: Case[] = [
+  on(ROOM, 'most contents, each with most values', async (stage) => {
+    const [seq, person] = [stage.length, 'voter'];
+    const origin = originOf(stage, person);
+    for (let vote = 0; vote < CONTENTS_AT_ONCE; vote++) {
+      const votes = times(stage.most(30_000), () => vote);
+      const patchText = Buffer.from(JSON.stringify({ votes }));
+      const fields = { seq, idText: NO_BYTES, patchText, bytesMax: 1_000_000 };
+      stage.run({ type: 'patch_message', origin, ...fields });
+    }
+    const rowNow = () => decodeMessageRow(stage.rows.get('message', CONTEXT, seq));
+    assert.ok(rowNow()?.contributions);
+    const step = { person, seq, numbers: times(CONTENTS_AT_ONCE, (i) => i + 1), earlier: 0 };
+    await stage.measure({ type: 'erase_contributions', ...step, files: [] });
+    assert.equal(rowNow()?.contributions, undefined);
   }),
 ];
 

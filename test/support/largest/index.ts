@@ -83,6 +83,7 @@ const LARGEST: Readonly<Record<Command['type'], readonly Case[]>> = {
   erase_rows: erasures.ERASED_ROWS,
   erase_done: erasures.COMPLETE_ERASURES,
   erase_author: erasures.ERASED_AUTHORS,
+  erase_contributions: erasures.ERASED_CONTRIBUTIONS,
   fence: erasures.FENCES,
   note_erasure: erasures.NOTED_ERASURES,
   undo_erasure: erasures.UNDONE_ERASURES,

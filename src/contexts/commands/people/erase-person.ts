@@ -1,9 +1,10 @@
 /**
  * Erases a person from one context. `purge_owned` purges the context if the person owns it.
- * Otherwise the proposer looks up the person's messages (window/authored.ts), `erase_author` erases
- * them in steps, and the last step removes the person's id. Until then the index still lists the
- * person, so a repeated request resumes an interrupted erasure. If the person's words may remain
- * elsewhere in the context, it is recorded as having leftovers (records/people/leftovers.ts).
+ * Otherwise the proposer looks up the person's messages (window/authored.ts), and first erases her
+ * edits and votes (erase-contributions.ts). `erase_author` then erases her messages in steps, and the
+ * last step removes her id and her values in the metadata. Until then the index still lists her, so
+ * a repeated request resumes an interrupted erasure. If her words may remain elsewhere in the
+ * context, it is recorded as having leftovers (records/people/leftovers.ts).
  */
 import { firstWhere } from '../../../base/binary-search.ts';
 import { encodeUtf8, textOf } from '../../../base/codec.ts';
@@ -17,6 +18,7 @@ import { hasRule } from '../../records/format-rules.ts';
 import type { ContextHeader } from '../../records/context-record.ts';
 import { listDrafts } from '../../records/draft-rows.ts';
 import { erasedSeqs, pendingKeeps } from '../../records/erasures.ts';
+import { withoutValuesOf } from '../../records/people/contributions.ts';
 import { fenceWrites, personHash } from '../../records/people/erasure-fences.ts';
 import { leavesTraces, leftoversWrites } from '../../records/people/leftovers.ts';
 import { refuse, windowEvent, type Refusal, type Reply } from '../../records/outcome.ts';
@@ -94,15 +96,29 @@ function makeShared(tx: Transaction): void {
 
 /** Applies one step of erasing a person's messages from a context that the person does not own. */
 export function eraseAuthor(tx: Transaction, command: Step): Reply {
-  const { context, header: before } = tx;
-  const { person, readVersion, isLast } = command;
   if (command.seqs.length > ERASED_AT_ONCE) return refuse('invalid_command');
+  return inSharedContext(tx, command.person, () => eraseMessages(tx, command)) ?? progress(false);
+}
+
+/** Runs a step of a person's erasure, also in a tombstoned context. Null unless her share is a part. */
+export function inSharedContext(tx: Transaction, person: string, step: () => Reply): Reply | null {
+  const { context, header: before } = tx;
   const config = tx.rows.config(context) ?? null;
   // The ownership may have changed since the proposer looked up the person's messages.
-  if (!isVisible(before) || shareOf(tx.rows, { context, config }, person) !== 'part')
-    return progress(false);
+  if (!isVisible(before) || shareOf(tx.rows, { context, config }, person) !== 'part') return null;
   if (before.status === 'tombstoned') tx.run({ type: 'undelete', context });
+  const reply = step();
+  if (!reply.ok) return asOf(before, reply);
+  if (before.status === 'tombstoned') tx.run({ type: 'tombstone', context });
+  // Keep `updatedAt`. An erasure that filters by age must still match the context when it is
+  // resumed, and erasing a person must not postpone the context's expiry.
+  if (tx.writes.length > 0) tx.storeHeader({ ...tx.target().header, updatedAt: before.updatedAt });
+  return reply;
+}
 
+function eraseMessages(tx: Transaction, command: Step): Reply {
+  const { context } = tx;
+  const { person, readVersion, isLast } = command;
   // New answers and open drafts are attributed to the person through the person's questions, so
   // look them up before this step erases those questions.
   const takesUnread = tx.has('erasureOfUnread');
@@ -112,16 +128,12 @@ export function eraseAuthor(tx: Transaction, command: Step): Reply {
   for (const seq of step.seqs) {
     if (isErasedAlready(tx, seq)) continue;
     const reply = tx.run({ type: 'edit', context, ...removalOf(seq), erase: true });
-    if (!reply.ok) return asOf(before, reply);
+    if (!reply.ok) return reply;
   }
   const isDone = isLast && (readAuthor(tx.rows, context, person)?.lastVersion ?? 0) <= readVersion;
   if (isDone && !canErase(tx.target())) return refuse('erasures_pending');
   noteLeftovers(tx, step, isDone);
   if (isDone) forgetPerson(tx, person);
-  if (before.status === 'tombstoned') tx.run({ type: 'tombstone', context });
-  // Keep `updatedAt`. An erasure that filters by age must still match the context when it is
-  // resumed, and erasing a person must not postpone the context's expiry.
-  if (tx.writes.length > 0) tx.storeHeader({ ...tx.target().header, updatedAt: before.updatedAt });
   return progress(isDone);
 }
 
@@ -182,9 +194,8 @@ function progress(isDone: boolean): Reply {
 }
 
 /**
- * The last step: removes the person's drafts and id, and the compactions that may quote the person.
- * It also queues an erasure of an empty range of messages, so that the erasure job removes this
- * data from the database files.
+ * The last step: removes the person's drafts, her id, her values in the metadata, and the
+ * compactions that may quote her.
  */
 function forgetPerson(tx: Transaction, person: string): void {
   const { context } = tx;
@@ -193,15 +204,31 @@ function forgetPerson(tx: Transaction, person: string): void {
   endDrafts(tx, hers);
   tx.write(authorRemoval(tx.rows, context, person));
   removeUserId(tx, person);
+  removeValues(tx, person);
   removeAsker(tx, person);
-  takeVersion(tx);
-
-  const { lastSeq, version } = tx.target().header;
-  const scope = { sinceVersion: version, person: personHash(tenantOf(context), person) };
-  eraseRange(tx, { fromSeq: lastSeq + 1, endSeq: lastSeq + 1 }, scope);
-  eraseReplacements(tx, author?.firstVersion ?? version);
+  listErasure(tx, person);
+  eraseReplacements(tx, author?.firstVersion ?? tx.target().header.version);
   const { header, config } = tx.target();
   tx.emit(windowEvent(context, header, config, true));
+}
+
+/**
+ * Queues an erasure of an empty range of messages, so that the erasure job cleans the database files.
+ * It also deletes the past summaries from version `since` on.
+ */
+export function listErasure(tx: Transaction, person: string, since?: number): void {
+  takeVersion(tx);
+  const { lastSeq, version } = tx.target().header;
+  const hash = personHash(tenantOf(tx.context), person);
+  const range = { fromSeq: lastSeq + 1, endSeq: lastSeq + 1 };
+  eraseRange(tx, range, { sinceVersion: since ?? version, person: hash });
+}
+
+function removeValues(tx: Transaction, person: string): void {
+  const { context, config } = tx.target();
+  if (!config.contributors?.some((each) => each.person === person)) return;
+  const settings = withoutValuesOf(person, config, 'context');
+  tx.run({ type: 'put', context, settings, ifConfigRevision: -1, mustExist: true });
 }
 
 function removeUserId(tx: Transaction, person: string): void {

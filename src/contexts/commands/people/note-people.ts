@@ -19,10 +19,11 @@ import {
   withTraces,
   type Traces,
 } from '../../records/people/authors.ts';
+import { contributorsIn } from '../../records/people/contributions.ts';
 import { afterMetadata, mayGetOwner, ownershipOf } from '../../records/people/ownership.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
 import type { Write } from '../../records/tables.ts';
-import { addedQuestions, draftOf, hadQuestion, isAuthored } from './change.ts';
+import { addedQuestions, addedRows, draftOf, hadQuestion, isAuthored } from './change.ts';
 import { senderOf, storeOwnership, writersOf, type Change } from './change.ts';
 import { firstSpeakerAfter, lastAskerOf } from './earlier-rules.ts';
 import { ownerAfter } from './owner.ts';
@@ -176,11 +177,26 @@ function authorsOf(change: Change, decision: Decision): Map<string, AuthorKind> 
     const kind = writers.includes(person) ? 'writer' : 'visitor';
     authors.set(person, person === former ? 'formerOwner' : kind);
   }
+  for (const person of copiedContributors(change)) {
+    if (person !== decided.owner && !authors.has(person)) authors.set(person, 'visitor');
+  }
   // The owner of a fork may edit copied messages of other people, and later lose the ownership. An
   // author row records those edits for the owner too.
   const mayEditOthers = hasRoomRules && sender !== '' && !authors.has(sender) && earlier.hasAuthors;
   if (mayEditOthers && editedBySender(change, decided).length > 0) authors.set(sender, 'visitor');
   return authors;
+}
+
+/**
+ * The people without an author row whose contributions the command has copied, as a fork does. An
+ * edit or a vote adds only its sender.
+ */
+function copiedContributors(change: Change): string[] {
+  const { stored, command, config } = change;
+  const { contributors = [] } = command.type === 'copy' ? config : {};
+  const inRows = addedRows(change).flatMap(contributorsIn);
+  const people = new Set([...contributors.map(({ person }) => person), ...inRows]);
+  return [...people].filter((person) => readAuthor(stored, command.context, person) === null);
 }
 
 /**
@@ -230,11 +246,16 @@ function noteAuthors(
     // window/authored.ts).
     const traces = {
       isOpener: kind === 'formerOwner' || isCreator || person === firstAsker,
-      hasSetMetadata: isSender && change.command.type === 'put' && changesMetadata(change),
+      hasSetMetadata: isSender && setsAnonymousMetadata(change),
       edited: isSender ? editedBySender(change, earlier) : [],
     };
     return noteAuthor(change, { person, kind, traces });
   });
+}
+
+function setsAnonymousMetadata(change: Change): boolean {
+  if (hasRule(change.format, 'contributions')) return false;
+  return change.command.type === 'put' && changesMetadata(change);
 }
 
 /** The person who asks the context's first question in this command, or ''. */
@@ -244,9 +265,10 @@ function firstAskerOf(change: Change, earlier: Ownership): string {
   return mayGetOwner(earlier) || !hadQuestion(change) ? personOf(question, earlier) : '';
 }
 
-/** The messages that the command replaces or votes on, and that are not the sender's. */
+/** Others' messages that the command replaces or votes on, unless their rows store the sender. */
 function editedBySender(change: Change, ownership: Ownership): SeqRanges {
-  const { stored, command, writes } = change;
+  const { stored, command, writes, format } = change;
+  if (hasRule(format, 'contributions')) return [];
   const formers = writes.filter(({ table, value }) => table === 'former' && value !== null);
   const seqs = formers.map(({ key }) => Math.floor(Number(key) / EDITS_MAX));
   const isAnothers = (seq: number): boolean => {

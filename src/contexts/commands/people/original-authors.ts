@@ -9,6 +9,7 @@ import type { CommandOf, TurnChanges } from '../../records/commands.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { decodeMessageRow, type NewMessage } from '../../records/message.ts';
 import type { Target } from '../../records/outcome.ts';
+import { ContributionTracker } from '../../records/people/contributions.ts';
 import { personOf, UNOWNED, type Ownership } from '../../records/people/ownership.ts';
 import { Removals } from '../../records/past-messages.ts';
 import type { Rows } from '../../records/tables.ts';
@@ -49,8 +50,8 @@ export function withAuthorsOfRewound(
 }
 
 /**
- * Gives each copy the author of its original, and a nameless answer its askers. `originalOf`: the seq
- * of the message that the one at this index repeats.
+ * Gives each copy the author and the contributions of its original, and a nameless answer its
+ * askers. `originalOf`: the seq of the message that the one at this index repeats.
  */
 function asCopies(
   { rows, context, config, format }: Target,
@@ -60,12 +61,17 @@ function asCopies(
   const { ownership = UNOWNED } = config;
   const originals = new Originals({ rows: withTurnsRestored(rows), context, ownership });
   const carriesAskers = hasRule(format, 'carriedAskers');
+  const tracker = new ContributionTracker();
   return messages.map((message, index) => {
     const seq = originalOf(index);
     if (seq === undefined) return message;
     const row = decodeMessageRow(rows.get('message', context, seq));
     const author = row === null ? '' : personOf(row, ownership);
-    return { ...message, author, ...(carriesAskers && { carried: originals.askersOf(seq, row) }) };
+    const sender = hasRule(format, 'contributions') ? (message.author ?? '') : '';
+    const write = { message, sender, keepsContent: true, ownership };
+    const contributions = row === null ? undefined : tracker.after(row, write);
+    const carried = carriesAskers && { carried: originals.askersOf(seq, row) };
+    return { ...message, author, contributions, ...carried };
   });
 }
 

@@ -27,6 +27,7 @@ const KEPT_BY: Partial<Record<Command['type'], Keeps>> = {
   edit: 'author',
   append: 'author',
   draft_finish: 'author',
+  erase_contributions: 'author',
   erase_author: 'kind',
 };
 

@@ -13,7 +13,10 @@ import type { RowKey, Rows, Write } from '../tables.ts';
 /** Limit on the range bounds (two per range) in `edited`. Above it, the ranges merge into one. */
 const EDITED_BOUNDS_MAX = 128;
 
-/** Traces: the ways in which a person's words may have got outside that person's own messages. */
+/**
+ * Traces: the ways in which a person's words may have got outside that person's own messages, to
+ * places that store no writer. From CHOICE_FORMAT on, metadata and edits do (contributions.ts).
+ */
 const TRACES = record({
   /** The person created the context or asked first, so a title or system prompt may quote them. */
   isOpener: BOOL,

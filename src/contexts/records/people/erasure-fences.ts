@@ -15,6 +15,7 @@ import { BOOL, list, record, row, UINT, type ValueOf } from '../../../base/codec
 import type { Command, CommandOf } from '../commands.ts';
 import { decodeMessageRow } from '../message.ts';
 import { hashOf, storedTerms } from '../metadata-index.ts';
+import { contributorsIn } from './contributions.ts';
 import { namesIn, type Labels } from './ownership.ts';
 import type { Rows, Write } from '../tables.ts';
 import { plainId, storedId, tenantOf } from '../tenants.ts';
@@ -169,7 +170,9 @@ function namedIn(command: Command): (string | undefined)[] {
     case 'copy': {
       const rows = command.rows.map(decodeMessageRow);
       const authors = rows.flatMap((each) => [each?.author, ...(each?.carried?.askers ?? [])]);
-      return [command.plan?.config.ownership?.owner, ...authors];
+      const { ownership, contributors = [] } = command.plan?.config ?? {};
+      const others = rows.flatMap((each) => (each === null ? [] : contributorsIn(each)));
+      return [ownership?.owner, ...authors, ...others, ...contributors.map(({ person }) => person)];
     }
     default:
       return [];

@@ -40,7 +40,10 @@ export class StoredLog implements Log {
     const { rows, context, ownership } = this.#source;
     const kind = knownKindOf(row);
     if (kind === null) return null;
-    const first = row.edit === undefined ? row : (formerAt(rows, context, seq, 0) ?? row);
+    const original = row.edit === undefined ? null : formerAt(rows, context, seq, 0);
+    // In a copy, the first content may have been the edit of a person who is erased.
+    const isGone = original?.isErased === true && row.isErased !== true;
+    const first = original === null || isGone ? row : original;
     const carried = first.carried && { ...first.carried, askers: carriedBy(first, ownership) };
     return { seq, version: row.version, kind, author: personOf(first, ownership), carried };
   }
