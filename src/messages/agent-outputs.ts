@@ -7,6 +7,7 @@
  *                be a task
  *   unlabelled   no such word, and most messages are long
  *   files        an agent with tool calls gets its outputs as results, except for screenshots
+ *   reminders    such an agent may follow its results with one text, such as "Turn 3 of 30"
  *
  * A message that begins like the first task is another one of its kind, and no output. So is one
  * that repeats its heading: smolagents joins "New task:" to the last output of the task before.
@@ -26,11 +27,17 @@ const HEADING = /^[^\n:]{1,40}:(?=\n)/;
 const USUAL_HEADING = 'New task:';
 /** The characters of a text that its label is taken from. */
 const OPENING_CHARS = 64;
+/** A longer text is no reminder. This bounds the work for each message. */
+const REMINDER_CHARS_MAX = 4096;
+/** A person may interrupt an agent twice with the same words. */
+const REMINDER_COPIES_MIN = 3;
 
 export interface Asked {
   readonly tokens: number;
   /** The message has tool results as well as the user's text. */
   readonly isRemark: boolean;
+  /** It directly follows a tool's result, so the model has not ended its turn. */
+  readonly followsResult: boolean;
   /** Its texts; undefined if it has only files. */
   readonly text: string | undefined;
 }
@@ -55,7 +62,7 @@ export function guessOutputs<T extends Asked>(
 ): ReadonlySet<T> {
   const taskLabel = first?.text === undefined ? undefined : labelOf(first.text);
   const files = later.filter(({ text, isRemark }) => text === undefined && !isRemark);
-  if (hasTools) return new Set(files);
+  if (hasTools) return new Set([...files, ...remindersAmong(later)]);
   const texts = later.flatMap((message) =>
     message.text === undefined ? [] : { message, label: labelOf(message.text) },
   );
@@ -76,8 +83,26 @@ export function guessOutputs<T extends Asked>(
   return new Set([...files, ...[...labelled, ...unlabelled].map(({ message }) => message)]);
 }
 
+/**
+ * The copies of a text that keeps following results, numbers aside. A short one may be a person's
+ * "Stop", so its newest copy remains a task.
+ */
+function remindersAmong<T extends Asked>(later: readonly T[]): T[] {
+  const texts = later.filter(({ text }) => text !== undefined && text.length <= REMINDER_CHARS_MAX);
+  const groups = Map.groupBy(texts, ({ text = '' }) => withoutNumbers(text));
+  return [...groups.values()].flatMap((copies) => {
+    const inTurns = copies.filter(({ isRemark, followsResult }) => isRemark || followsResult);
+    if (inTurns.length < REMINDER_COPIES_MIN) return [];
+    return copies.every(({ tokens }) => tokens > SHORT_TOKENS) ? copies : copies.slice(0, -1);
+  });
+}
+
+function withoutNumbers(text: string): string {
+  return text.replaceAll(/\d+/g, '0');
+}
+
 /** Numbers are normalised, so that "1. …" and "2. …" have the same label. */
 function labelOf(whole: string): string {
   const text = whole.slice(0, OPENING_CHARS);
-  return NAMED.test(text) ? NAMED_LABEL : (LABEL.exec(text.replaceAll(/\d+/g, '0'))?.[0] ?? '');
+  return NAMED.test(text) ? NAMED_LABEL : (LABEL.exec(withoutNumbers(text))?.[0] ?? '');
 }

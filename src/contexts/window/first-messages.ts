@@ -136,6 +136,7 @@ interface UserMessage {
   readonly seq: number;
   readonly tokens: number;
   readonly isRemark: boolean;
+  readonly followsResult: boolean;
   readonly partsJson: () => string;
 }
 
@@ -169,10 +170,7 @@ function outputsAmong(
   later: readonly UserMessage[],
   { firstTask, hasTools }: { firstTask: UserMessage | undefined; hasTools: boolean },
 ): Set<number> {
-  const read = (message: UserMessage) => {
-    // The guess needs no text of a remark, and its results may be long.
-    return { ...message, text: message.isRemark ? undefined : readText(source, message.seq) };
-  };
+  const read = (message: UserMessage) => ({ ...message, text: readText(source, message.seq) });
   const outputs = guessOutputs(later.map(read), { first: firstTask && read(firstTask), hasTools });
   return new Set([...outputs].map(({ seq }) => seq));
 }
@@ -185,18 +183,22 @@ function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: Fi
   };
   const all = logRanges(window, lastSeq);
   let callTokens = 0;
+  let resultSeq = -1;
   forEachSeq(within(all, lastOf(all, 2 * SPAN_MAX), lastSeq + 1), (seq) => {
     const row = source.peek(seq);
     if (row === null) return;
     if (seq <= leadingSeq) read.promptTokens += row.tokens;
     if (row.calls) callTokens = row.tokens;
     if (row.linkCount > 0) read.hasTools = true;
+    const followsResult = resultSeq === seq - 1;
+    if (row.linkCount > 0 && !row.calls) resultSeq = seq;
     if (!row.beginsTurn) return;
     // A remark (tool results plus the user's text) can only stay together with the tool call that
     // it answers, so the call's tokens count too.
     const isRemark = !isQuestion(row);
     const tokens = row.tokens + (isRemark ? callTokens : 0);
-    read.messages.push({ seq, isRemark, tokens, partsJson: () => readParts(source, seq) });
+    const partsJson = () => readParts(source, seq);
+    read.messages.push({ seq, isRemark, followsResult, tokens, partsJson });
   });
   return read;
 }

@@ -160,9 +160,11 @@ function outputsIn(
   { asked, openingEnd, tailStart }: Pick<Layout, 'asked' | 'openingEnd' | 'tailStart'>,
 ): Set<number> {
   const end = asked.findLastIndex(({ index }) => index < tailStart) + 1 + GUESSED_IN_TAIL;
-  const read = asked
-    .slice(0, end)
-    .map((message) => ({ ...message, text: joinedText(request[message.index]?.parts ?? []) }));
+  const read = asked.slice(0, end).map((message) => {
+    const [before, own] = [request[message.index - 1], request[message.index]];
+    const followsResult = before !== undefined && hasResults(before);
+    return { ...message, followsResult, text: joinedText(own?.parts ?? []) };
+  });
   const first = read.findLast(({ index }) => index < openingEnd);
   const later = read.filter(({ index }) => index >= openingEnd);
   const outputs = guessOutputs(later, { first, hasTools: request.some(hasResults) });

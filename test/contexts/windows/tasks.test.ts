@@ -57,10 +57,13 @@ function beginTurn(rows: MemoryRows): void {
 
 const asking = (tokens: number) => [assistant(text()), user(tokens)];
 
-/** The messages that an event of each kind appends. All texts are equal. */
+/** Equal texts after results would be an agent's reminders. */
+const ownText = (id: string) => text(`hello ${'a'.repeat(Number(id))}`);
+
+/** The messages that an event of each kind appends. All texts begin alike. */
 const EVENTS = {
   question: (tokens: number) => asking(tokens),
-  secondQuestion: (tokens: number) => [user(tokens)],
+  secondQuestion: (each: number, id: string) => [message('user', [ownText(id)], { each })],
   image: (each: number) => [assistant(), message('user', [{ type: 'image' }], { each })],
   answer: (each: number) => [message('assistant', [text()], { each })],
   result: (each: number, id: string) => [
@@ -69,7 +72,7 @@ const EVENTS = {
   ],
   remark: (each: number, id: string) => [
     assistant(call(id)),
-    message('user', [result(id), text()], { each }),
+    message('user', [result(id), ownText(id)], { each }),
   ],
 };
 
@@ -121,6 +124,23 @@ it('short tasks outlast their answers and results', () => {
     rows.run(append([assistant(call(`${i}`)), output, ...asking(20)]));
   }
   assert.match(rows.shown(), /^1,2,3,7,11,15,19,23,/);
+});
+
+it("an agent's reminders after each result displace no task", () => {
+  for (const each of [20, 150]) {
+    for (const isRemark of [false, true]) {
+      const rows = start();
+      beginTurn(rows);
+      for (let i = 0; i < 40; i++) {
+        const [output, reminder] = [result(`${i}`), text(`Turn ${i} of 40.`)];
+        const rest = isRemark
+          ? [message('user', [output, reminder], { each })]
+          : [message('tool', [output], { each: 300 }), message('user', [reminder], { each })];
+        rows.run(append([assistant(call(`${i}`)), ...rest]));
+        assert.match(rows.shown(), /^1,2,3,/, JSON.stringify({ each, isRemark, i }));
+      }
+    }
+  }
 });
 
 it('a remark that leaves with its step takes the earlier tasks with it', () => {

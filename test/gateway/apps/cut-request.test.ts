@@ -42,6 +42,7 @@ const CASES: [name: string, request: string, window: string, chosen: string, opt
   ['a call that has ended before the tail', 'Q1 a1 c2 r2 c3 r3 r1 c4 r4', 'Q1 c4 r4', 'Q1 c4 r4'],
   ['a late result of an ordinary call', 'Q1 c1 Q2 A2 Q3 A3 r1', 'Q3 A3', 'c1 Q3 A3 r1'],
   ['screenshots of an agent with tools', 'Q1 c1 r1 I1 c2 r2 I2 c3 r3 I3', 'c3 r3', 'Q1 c3 r3 I3', { budget: 99 }],
+  ['reminders after the results of tools', 'Q1 c1 r1 L1 c2 r2 L2 c3 r3 L3 c4 r4 L4', 'c4 r4 L4', 'Q1 c4 r4 L4', { budget: 999 }],
   ['a long task before outputs', 'Q1 A1 O1 A2 L2 A3 O2 A4 O3', 'A4 O3', 'L2 A4 O3', { budget: 2400 }],
   ['a task that cannot fit beside the newest output', 'Q1 A1 O1 A2 L2 A3 O2 A4 O3', 'O3', 'O3', { budget: 1200 }],
   ['reasoning without an answer', 'Q1 A1 Q2 A2 Q3 t3 Q4', 'Q2 A2 Q3 Q4', 'Q2 A2 Q3 t3 Q4'],
