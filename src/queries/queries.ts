@@ -129,8 +129,8 @@ export interface MessageExport {
 
 /** A read as it is sent to a node that hosts the context's group. */
 export type ReadVerb =
-  /** `withIncarnation`: adds that field to the JSON. `withTimes`: adds `times` to the value. */
-  | ({ readonly verb: 'get'; readonly withIncarnation?: boolean; readonly withTimes?: boolean } & AsValue)
+  /** `withIncarnation`: adds that field to the JSON. `withTimes`: adds `times` to the value. `writer`: asks only for `hasWritten`. */
+  | ({ readonly verb: 'get'; readonly withIncarnation?: boolean; readonly withTimes?: boolean; readonly writer?: string } & AsValue)
   /** Settings and their revision in the form of decodeSettings, for read-modify-write. */
   | { readonly verb: 'settings' }
   /** One current message, by seq or, if that is 0, by the client's id. */
@@ -201,6 +201,7 @@ export interface ReadResult {
   /** With asValue, in place of the body. */
   readonly info?: ContextInfo;
   readonly times?: ChangeTimes;
+  readonly hasWritten?: boolean;
   readonly drafts?: readonly OpenDraft[];
   /** Window reads with asValue: the body then has only the messages and the system prompt. */
   readonly fields?: WindowFields | undefined;

@@ -62,6 +62,8 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
       return new ApiError('overloaded', `${ERASURES_MAX} erasures in this context are under way. Nothing was applied; retry when they are complete.`, { outcome: 'not_applied' }, ERASURES_RETRY_SECONDS);
     case 'idempotency_conflict':
       return new ApiError('idempotency_conflict', 'This Idempotency-Key was used with another request. Use a new key for each write.');
+    case 'others_messages':
+      return new ApiError('conflict', "This call would remove another person's messages. Nothing was applied. Send only the new message.");
     case 'conflict':
       return versionConflict(reply.expected, reply.found);
     case 'revision_conflict':

@@ -1,6 +1,6 @@
 /** Answers of reads as values, for callers within the server. Names are those of the API. */
 import type { JsonObject } from '../base/json.ts';
-import { settersOf } from '../contexts/index.ts';
+import { settersOf, type Ownership } from '../contexts/index.ts';
 import type { ContextConfig, ContextHeader, SetSettings, Strategy } from '../contexts/index.ts';
 import { appOf, belongingOf, fitOf, policyOf } from './render.ts';
 
@@ -16,6 +16,8 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly token_budget: number;
   /** As they are stored, for planning a change. */
   readonly settings: SetSettings;
+  /** Absent if a node of 0.5.0 answers. */
+  readonly people?: Pick<Ownership, 'hasAuthors' | 'merges' | 'hadUser'>;
   /** Only nodes of 0.5.0 read it. */
   readonly hasDefaultBudget?: boolean;
   readonly trigger_ratio?: number;
@@ -81,6 +83,7 @@ export function contextInfo(config: ContextConfig, header: ContextHeader): Conte
   const budget = config.givenBudget || config.tokenBudget;
   const fit = fitOf(config);
   const app = appOf(config);
+  const { hasAuthors = false, merges = [], hadUser = false } = config.ownership ?? {};
   return {
     version: header.version,
     config_revision: header.configRevision,
@@ -88,6 +91,7 @@ export function contextInfo(config: ContextConfig, header: ContextHeader): Conte
     model: config.model || null,
     token_budget: budget,
     settings: setSettingsOf(config),
+    people: { hasAuthors, merges, hadUser },
     hasDefaultBudget: settersOf(config).tokenBudget === 'default',
     trigger_ratio: config.triggerRatio,
     ttl_seconds: config.ttlSeconds || null,

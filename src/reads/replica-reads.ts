@@ -2,7 +2,7 @@
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { authoredAnswer } from './share-of-person.ts';
-import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, incarnationOf, isCold, lastMessageAt, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, CHOICE_FORMAT, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, hasWritten, readAuthor, incarnationOf, isCold, lastMessageAt, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, CHOICE_FORMAT, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -43,6 +43,7 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
     case 'message':
       return plain(one(log, verb));
     case 'get':
+      if (verb.writer !== undefined) return { ...NO_ANSWER, hasWritten: hasWritten(readAuthor(rows, id, verb.writer)) };
       if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(config, header), ...(verb.withTimes === true && { times: changeTimes(log) }) };
       return plain(contextJson(log, config, verb));
     case 'settings':

@@ -78,6 +78,12 @@ export class TypedReads {
     return valueOf((await this.#reads.read(id, verb, freshness)).times);
   }
 
+  /** False if a node of 0.5.0 answers. */
+  async hasWritten(id: string, writer: string, freshness: Freshness): Promise<boolean> {
+    const verb = { verb: 'get', asValue: true, writer } as const;
+    return (await this.#reads.read(id, verb, freshness)).hasWritten === true;
+  }
+
   async openDrafts(id: string, freshness: Freshness): Promise<readonly OpenDraft[]> {
     const verb = { verb: 'drafts', asValue: true } as const;
     return valueOf((await this.#reads.read(id, verb, freshness)).drafts);

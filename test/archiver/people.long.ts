@@ -40,7 +40,7 @@ async function say(id: string, ...people: string[]): Promise<void> {
     await send('POST', `${id}/messages`, { create, message: said(person) }, person);
 }
 
-/** As the gateway leaves a room: it is shared, and its metadata names the first speaker. */
+/** As the gateway leaves a room: it is shared, and its metadata no longer names the first speaker. */
 async function share(id: string, first: string, ...others: string[]): Promise<void> {
   const body = { model: 'echo', user: first, messages: [said(first)] };
   const answer = await call(`${source.url}/v1/chat/completions`, 'POST', body, {
@@ -49,7 +49,7 @@ async function share(id: string, first: string, ...others: string[]): Promise<vo
   assert.equal(answer.status, 200, answer.text);
   await say(id, ...others);
   const { json } = await send('GET', id);
-  assert.deepEqual([json['shared'], json['metadata']], [true, { user_id: first }]);
+  assert.deepEqual([json['shared'], json['metadata']], [true, {}]);
 }
 
 const erase = (person: string, { url } = source) =>

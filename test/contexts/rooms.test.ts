@@ -5,7 +5,7 @@ import { seqsOf } from '../../src/base/seq-ranges.ts';
 import { billedIn, DEFAULT_CONFIG, departedHashes } from '../../src/contexts/index.ts';
 import { ownershipOf, personHash, RESERVED_MS } from '../../src/contexts/index.ts';
 import { POSITION_FORMAT, ROOM_FORMAT, TURN_FORMAT } from '../../src/contexts/index.ts';
-import { COMMAND_FORMAT, type Command } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, removalOf, type Command } from '../../src/contexts/index.ts';
 import * as made from '../support/contexts-fixture.ts';
 import { assistant, system, user } from '../support/contexts-fixture.ts';
 import { after, erase, isNamed, peopleOf } from './models/erase-person.ts';
@@ -20,6 +20,7 @@ import {
   room,
   type Store,
 } from './models/people.ts';
+import { begin } from './marks/calls.ts';
 import { stepOf } from './models/restores.ts';
 
 const TITLE = { title: 'My diagnosis' };
@@ -214,6 +215,23 @@ test('the export of an older context leaves out those who have joined it', async
   const { share, others } = await peopleOf(joined(older({ user_id: 'ada' }))).shareOf('c', 'ada');
   assert.deepEqual([share, seqsOf(others)], ['whole', [3, 4]]);
   assert.deepEqual((await peopleOf(joined(named('ada'))).shareOf('c', 'ada')).others, []);
+});
+
+test("a model call that would remove another's message is refused, whatever its plan", () => {
+  const removing = (seq: number) => ({ edits: [removalOf(seq)] });
+  const rewinding = { append: made.append([], { rewindTo: 1 }) };
+  for (const [caller, changes, code] of [
+    ['ada', removing(2), 'others_messages'],
+    ['ada', rewinding, 'others_messages'],
+    ['', rewinding, 'others_messages'],
+    ['ada', removing(1), 'ok'],
+    ['bob', rewinding, 'ok'],
+  ] as const) {
+    const store = fresh().say('ada').say('bob');
+    const command = begin('c', store.head.version);
+    const turn = { ...(command.turn ?? assert.fail()), ...changes };
+    assert.equal(store.send(caller, { ...command, turn }), code);
+  }
 });
 
 const PAYERS: Record<string, [() => Store, string]> = {

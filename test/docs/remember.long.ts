@@ -58,7 +58,7 @@ test('only the model gets the dated fact, and an erasure leaves nothing of it', 
 test("another person's chats, rooms and deleted chats never reach the model", async () => {
   await tell('bo2', 'chat', FACT);
   await tell('bo/2', 'chat', FACT);
-  // The gateway gives a room the `user_id` of its first caller.
+  // The room has the `user_id` of its first caller until a second person writes.
   const room = openai.withOptions({ baseURL: `${url}/v1/contexts/room` });
   const messages = [{ role: 'user', content: 'I like every puppy.' } as const];
   await room.chat.completions.create({ model: 'echo', user: 'bo', messages });

@@ -82,7 +82,6 @@ class RememberTest(unittest.TestCase):
         other, room = f"{self.user}2", f"{self.user}-room"
         self.tell(other, "chat", FACT)
         self.tell(f"{self.user}/2", "chat", FACT)
-        # The gateway gives a room the `user_id` of its first caller.
         self.client.context(room, metadata={"user_id": self.user}).append(asked("I like every puppy."))
         self.client.for_user(other).context(room).append(asked(FACT))
         self.tell(self.user, "deleted", FACT)

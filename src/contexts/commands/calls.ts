@@ -41,6 +41,7 @@ import { callerIn, callerOf } from '../records/people/callers.ts';
 import { windowNow } from '../records/window-history.ts';
 import { removeEach, type EditStep } from './append.ts';
 import { withAuthorsOfCopies } from './people/original-authors.ts';
+import { removesOthers } from './people/others-messages.ts';
 import { withAskersOfDraft } from './people/unfinished-answers.ts';
 import { rowsNeeded } from './restore-messages.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
@@ -153,6 +154,8 @@ function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | n
     turnRefusal(before.header, open, turn) ??
     staleRefusal(before, turn);
   if (refusal !== null) return refusal;
+  if (tx.has('callsSpareOthers') && removesOthers(before, turn, tx.command.origin?.person ?? ''))
+    return refuse('others_messages');
   const authored = withAuthorsOfCopies(before, turn);
   const needsOriginals = tx.has('allCopiesKeepAuthors') && before.config.ownership !== undefined;
   const missing = needsOriginals ? rowsNeeded(tx, before) : null;

@@ -245,6 +245,7 @@ function isKnownIn(format: number, { ownership, setBy, contributors }: ContextCo
   if (contributors !== undefined) return hasRule(format, 'contributions');
   if (setBy !== undefined) return hasRule(format, 'storedSetters');
   if (ownership === undefined) return true;
+  if (ownership.hadUser !== undefined) return hasRule(format, 'roomsWithoutUser');
   return hasRule(format, predatesRooms(ownership) ? 'ownership' : 'roomOwners');
 }
 

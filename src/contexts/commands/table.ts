@@ -52,6 +52,7 @@ import { eraseContributions } from './people/erase-contributions.ts';
 import { eraseAuthor, purgeOwned, setFence } from './people/erase-person.ts';
 import { forgetDepartures, noteDepartures } from './people/note-departures.ts';
 import { noteErasure, undoErasure } from './people/note-erasure.ts';
+import { dropAddedUser } from './people/added-user.ts';
 import { notePeople, repeatHistory } from './people/note-people.ts';
 import { cancelCopy, purge, purgeDone, purgeIdle, purgeStep } from './purge.ts';
 import { put } from './put.ts';
@@ -104,7 +105,7 @@ const ONLY_PURGED: Needs = { ...EXISTING, copying: INVALID, active: INVALID, tom
 const ONLY_VISIBLE: Needs = { ...EXISTING, copying: INVALID, purged: INVALID };
 
 /** Updates the owner and the authors, and records who has lost a share in the context. */
-const PEOPLE = [notePeople, noteDepartures];
+const PEOPLE = [notePeople, dropAddedUser, noteDepartures];
 /** A write ends the copying to the archive, updates the people, and reaches the feed. */
 const WRITE = [abortCooling, ...PEOPLE, reportToFeed];
 /** As WRITE, and completes and stores the header. Every simple command needs these. */

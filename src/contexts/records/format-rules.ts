@@ -178,6 +178,10 @@ const FIRST_FORMAT = {
    * (commands/summarise.ts, commands/erase-replacements.ts).
    */
   summariesOfRequests: CHOICE_FORMAT,
+  /** A turn that removes another person's message is refused (commands/people/others-messages.ts). */
+  callsSpareOthers: CHOICE_FORMAT,
+  /** A shared context loses the `user_id` that the gateway added (commands/people/added-user.ts). */
+  roomsWithoutUser: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

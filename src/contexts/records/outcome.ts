@@ -9,7 +9,7 @@ import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 /** Refusals without further fields. */
-type RefusalCode = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'write_fenced' | 'context_lost';
+type RefusalCode = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'others_messages' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'write_fenced' | 'context_lost';
 
 /** Why a draft ended. `stopped`: without messages, after somebody asked for the end or withdrew its question. */
 export type DraftEnd = 'finished' | 'deleted' | 'expired' | 'stopped';

@@ -18,7 +18,7 @@ import { addsLabels, followsRewind } from '../find/plain-turn.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { refusedBytes, type TrialFit } from '../plan/budgets.ts';
 import { possibleOriginals, withReturning } from '../plan/copies.ts';
-import type { WritePlan } from '../plan/log-changes.ts';
+import { promptOf, type WritePlan } from '../plan/log-changes.ts';
 import { kindOfMessage } from '../plan/message-kinds.ts';
 import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
@@ -31,6 +31,9 @@ import {
   withReason,
   type SummaryUse,
 } from '../prompts/when-to-use-summary.ts';
+
+/** Most edits and removals of one command. Each may recount the window. */
+const EDITS_MAX = 64;
 
 /** The history of a request whose program keeps it, and sends it with each call. */
 export type OwnHistory = NonNullable<PlannedTurn['own']> &
@@ -111,7 +114,8 @@ export async function beginTurn(
     key: callKeyOf(key, body.digest),
     settings: info && withMetadata(settings.change, metadata),
     settingsRevision: settings.revision,
-    edits: plan.edits,
+    edits: plan.edits.slice(0, EDITS_MAX),
+    namelessCount: call.isBackend ? newPromptLength(planned) : 0,
     rewindTo: plan.rewindTo,
     keepsBranch: call.destination.kind === 'sought',
     checksumKey: recording.newKey,
@@ -219,8 +223,14 @@ function offering(
  */
 function earlierAsker({ plan, log }: PlannedTurn): string | undefined {
   if (plan.messages.length > 0) return undefined;
-  const kept = log.messages.filter(({ seq }) => seq <= (plan.rewindTo ?? seq));
+  const kept = log.messages.filter(({ seq }) => seq <= (plan.askedSeq ?? plan.rewindTo ?? seq));
   return kept.findLast((message) => asks(kindOfMessage(message), message.author ?? ''))?.author;
+}
+
+/** The number of the plan's messages that become the conversation's system prompt. */
+function newPromptLength({ plan, log }: PlannedTurn): number {
+  const opensLog = plan.rewindTo === 0 || log.prompt.length + log.messages.length === 0;
+  return opensLog ? promptOf(plan.messages).length : 0;
 }
 
 function carriedOver({ request, freshCount, omitted }: Receipt): OpenTurn['previous'] {
@@ -270,7 +280,11 @@ async function copiesOf({ from }: Turn, planned: PlannedTurn) {
   const current = [...log.prompt, ...log.messages];
   const newestFirst = (await conversation.removedMessages(info?.last_seq ?? 0)).toReversed();
   const removed = possibleOriginals(newestFirst, { messages, person: from.person });
-  return withReturning(plan.copies, plan.messages, { removed, current });
+  const copies = withReturning(plan.copies, plan.messages, { removed, current });
+  // The new question is the caller's, even if somebody else's removed message had the same words.
+  const others = removed.filter(({ author }) => !mayRetry(from.person, author));
+  const isAnothers = (seq: number) => others.some((message) => message.seq === seq);
+  return copies.filter(({ index, seq }) => index < plan.messages.length - 1 || !isAnothers(seq));
 }
 
 interface Rest {
@@ -279,14 +293,14 @@ interface Rest {
   readonly firstSeq: number;
 }
 
-/** A command has at most MESSAGES_MAX messages. Further ones follow while the call is open. */
+/** Stores the messages and edits that exceed one command, while the call is open. */
 async function storeRest(open: OpenCall, first: Begun, { plan, caller, firstSeq }: Rest) {
   const unchanged = { replaces: null, key: null, settings: null, edits: [], rewindTo: null };
   let begun = first;
   try {
-    for (let at = MESSAGES_MAX; at < plan.messages.length; at += MESSAGES_MAX) {
+    for (const batch of laterBatches(plan)) {
       const versions = { ifVersion: begun.version, arrivalVersion: first.version };
-      const turn = { ...unchanged, ...versions, ...batchOf(plan, at) };
+      const turn = { ...unchanged, ...versions, ...batch };
       const outcome = await open.begin({ ...caller, create: null, turn });
       if (outcome.kind !== 'begun') {
         throw new ApiError(
@@ -336,6 +350,14 @@ export function withMetadata(
 ): PutSettings | null {
   if (metadata === undefined) return settings;
   return { ...settings, metadataText: Uint8Array.from(Buffer.from(JSON.stringify(metadata))) };
+}
+
+/** The edits come last, so that a failure in between loses no message that the plan moves. */
+function* laterBatches(plan: WritePlan) {
+  for (let at = MESSAGES_MAX; at < plan.messages.length; at += MESSAGES_MAX)
+    yield batchOf(plan, at);
+  for (let at = EDITS_MAX; at < plan.edits.length; at += EDITS_MAX)
+    yield { messages: [], copies: [], edits: plan.edits.slice(at, at + EDITS_MAX) };
 }
 
 /** The messages of one command, from index `at` on. */

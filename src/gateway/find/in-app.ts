@@ -215,7 +215,8 @@ export class AppSearch {
 
   #requestIn({ conversation, anchor: { seq, answer } }: Anchored) {
     const mayWrite = this.#call.rights.includes('write');
-    return { messages: this.#messagesFor(conversation.context), seq, end: answer.end, mayWrite };
+    const messages = this.#messagesFor(conversation.context);
+    return { messages, seq, end: answer.end, mayWrite, person: this.#call.from.person };
   }
 
   /** The complete answer to an earlier attempt with the same Idempotency-Key, if there is one. */

@@ -16,15 +16,10 @@ import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import { receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
-import {
-  isSideRequest,
-  planTurn,
-  promptOf,
-  type LogEnd,
-  type TurnRequest,
-} from '../plan/log-changes.ts';
+import { promptOf, type LogEnd, type TurnRequest } from '../plan/log-changes.ts';
 import { replacerOf } from '../plan/replaceable.ts';
 import { identityOf } from '../plan/retries.ts';
+import { isCallersSideRequest, planCallersTurn, type RoomRequest } from '../plan/rooms.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { fork } from './family.ts';
 import { isBusy } from './finding.ts';
@@ -70,7 +65,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
   const arrivedAt = parts.store.now();
   if (call.isAside === true) {
     const info = await conversation.info();
-    assertUsable(call, context, info);
+    await assertUsable(call, conversation, info);
     return yield { kind: 'aside', conversation, info };
   }
   const digests = LogDigests.of(running, context, messages);
@@ -166,7 +161,7 @@ async function decide(
   { info, arrival, drafts: known }: ContextState,
 ): Promise<Decision> {
   const { mode, isRetry, previous, isAside } = call;
-  assertUsable(call, conversation.context, info);
+  await assertUsable(call, conversation, info);
   const { log, match } = await readLog({ conversation, info }, messages, digests);
   const found = { conversation, info, log };
   const request = {
@@ -179,8 +174,9 @@ async function decide(
     isRetry,
     arrivalSeq: arrival.last_seq,
     match,
+    people: info?.people,
   };
-  if (isAside === null && mode === 'whole' && isSideRequest(log, request))
+  if (isAside === null && mode === 'whole' && isCallersSideRequest(log, request))
     return { kind: 'aside', conversation, info };
 
   const drafts = known ?? (info === null ? [] : await conversation.openDrafts());
@@ -204,9 +200,14 @@ async function decide(
 }
 
 /** Throws ApiError context_not_found. */
-function assertUsable(call: ModelCall, context: string, info: ContextInfo | null): void {
-  if (info === null && call.destination.kind === 'stored') throw contextNotFound(context);
-  if (info !== null && !call.isShared) assertOwn(context, info, call);
+async function assertUsable(
+  call: ModelCall,
+  conversation: StoredConversation,
+  info: ContextInfo | null,
+): Promise<void> {
+  if (info === null && call.destination.kind === 'stored')
+    throw contextNotFound(conversation.context);
+  if (info !== null && !call.isShared) await assertOwn(conversation, info, call);
 }
 
 /**
@@ -234,9 +235,10 @@ async function readLog(
   return { log: await conversation.logEnd(count) };
 }
 
-async function planIn({ conversation, log }: Found, request: TurnRequest) {
-  let plan = planTurn(log, request);
-  while (plan.kind === 'readMore') plan = planTurn(await conversation.logEnd(plan.count), request);
+async function planIn({ conversation, log }: Found, request: RoomRequest) {
+  let plan = planCallersTurn(log, request);
+  while (plan.kind === 'readMore')
+    plan = planCallersTurn(await conversation.logEnd(plan.count), request);
   return plan;
 }
 
@@ -254,17 +256,27 @@ async function waitForAnswer(
 
 /**
  * Throws ApiError context_not_found if the context has another application or user than the call.
+ * A shared context that was one user's admits only those who have written in it.
  */
-function assertOwn(context: string, { metadata }: ContextInfo, { owner }: ModelCall) {
+async function assertOwn(
+  conversation: StoredConversation,
+  { metadata, retained, shared, people }: ContextInfo,
+  { owner }: ModelCall,
+) {
+  const { context } = conversation;
   const differs = (name: string, stored: unknown) =>
     name in owner && !['', owner[name]].includes(stringFrom(stored ?? ''));
   const refusal = (reason: string) =>
     new ApiError('context_not_found', `The context ${quotedId(context)} ${reason}`);
   if (differs('app', metadata['app']))
     throw refusal("belongs to another application. Use that application's URL.");
-  if (differs('user_id', metadata['user_id'])) {
+  const user = owner['user_id'];
+  if (user === undefined || user === stringFrom(metadata['user_id'] ?? retained?.['user_id'] ?? ''))
+    return;
+  const isGuarded = people?.hadUser === true || differs('user_id', metadata['user_id']);
+  if (isGuarded && !(shared && (await conversation.hasWritten(user)))) {
     throw refusal(
-      "was begun by another user. To share it, call its own URL without Fastpaca-User, and name each speaker by a JWT or the request's field user. See docs/rooms.md.",
+      "was begun by another user. To share it, append this user's first message, or call its own URL without Fastpaca-User and name her by a JWT or the request's field user. See docs/rooms.md.",
     );
   }
 }

@@ -33,7 +33,8 @@ export function isPlainTurn(turn: PlannedTurn): boolean {
 /** Whether the log ends with removed messages, or the plan removes some. */
 export function followsRewind({ plan, log, info }: PlannedTurn): boolean {
   const newest = log.messages.at(-1) ?? log.prompt.at(-1);
-  return plan.rewindTo !== null || (info?.last_seq ?? 0) > (newest?.seq ?? 0);
+  const removes = plan.rewindTo !== null || plan.edits.some(({ message }) => message === null);
+  return removes || (info?.last_seq ?? 0) > (newest?.seq ?? 0);
 }
 
 /**

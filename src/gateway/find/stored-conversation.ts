@@ -74,6 +74,11 @@ export class StoredConversation {
       .catch(nullOn('context_not_found'));
   }
 
+  /** Whether the person has written here. The context's owner does not count. */
+  hasWritten(person: string): Promise<boolean> {
+    return this.#reads.hasWritten(this.context, person, this.#reading.freshness);
+  }
+
   /** Later reads see at least this version. */
   reached(version: number): void {
     this.#reading = { ...this.#reading, freshness: { afterVersion: version } };

@@ -52,6 +52,11 @@ export interface TurnRequest extends Attempt {
   readonly replacer: Replacer;
   /** Set if the whole log is known to equal the request's beginning (find/log-digest.ts). */
   readonly match?: LogMatch | undefined;
+  /**
+   * Set in a room: the seqs of the system prompt's messages that other people have written. The
+   * plan neither edits those, nor stores the log again behind a longer prompt.
+   */
+  readonly keptPrompt?: ReadonlySet<number>;
 }
 
 export interface LogMatch {
@@ -94,11 +99,14 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
    */
   readonly logLength?: number | undefined;
   readonly unstoredPrompt?: UnstoredPrompt;
+  /** The stored message that a plan without messages answers, if others may follow it. */
+  readonly askedSeq?: number;
 }
 
 /**
  * A system prompt that is sent to the model but not stored. It has more messages than the stored
- * prompt, and the log is too long to be stored again behind it (`withLongerPrompt`).
+ * prompt, and the log is too long to be stored again behind it (`withLongerPrompt`). Or storing it
+ * would change other people's messages.
  */
 export interface UnstoredPrompt {
   /** Estimated size of the request's system prompt. */
@@ -125,6 +133,18 @@ export type Plan =
 
 /** Throws ApiError: invalid_request, idempotency_conflict, forbidden. */
 export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
+  const plan = planChanges(stored, request);
+  return plan.kind === 'write' ? withinRights(plan, stored, request) : plan;
+}
+
+/** Throws ApiError forbidden if the caller may not make these changes. */
+export function withinRights(plan: WritePlan, log: LogEnd, { replacer }: TurnRequest): WritePlan {
+  if (replacer === null) return plan;
+  return { ...plan, ...withoutRewind(plan, [...log.prompt, ...log.messages], replacer) };
+}
+
+/** As `planTurn`, but the plan may remove messages that the caller has no right to remove. */
+export function planChanges(stored: LogEnd, request: TurnRequest): Plan {
   const earlier = earlierAnswer(stored.messages, request);
   if (earlier !== undefined && receiptOf(earlier)?.isComplete === true)
     return { kind: 'replay', last: earlier };
@@ -143,17 +163,13 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const shared = sharedMessages(log, messages, request);
   if (shared === null) return { kind: 'readMore', count: SEARCHED_MAX };
   const comparison = { stored, prompt, messages, request, ...shared };
-  const plan =
-    prompt.length > log.prompt.length ? withLongerPrompt(comparison) : withSamePlaces(comparison);
+  const plan = withPrompt(comparison);
   if (plan.kind === 'readMore') return plan;
   const needsWindow = isFilledIn || request.messages.some(isReference);
   const wholeCount = isFilledIn ? null : plan.wholeCount;
   const isOwnHistory = shared.hasGap && !needsWindow;
   const spelt = plan.messages.map(withSpelling);
-  const write = { ...plan, messages: spelt, wholeCount, needsWindow, isOwnHistory };
-  if (request.replacer === null) return write;
-  const current = [...stored.prompt, ...stored.messages];
-  return { ...write, ...withoutRewind(write, current, request.replacer) };
+  return { ...plan, messages: spelt, wholeCount, needsWindow, isOwnHistory };
 }
 
 /** Drops an incomplete answer that ends with `earlier`, so that its retry replaces it. */
@@ -189,7 +205,10 @@ interface Resolved {
  * `item_reference` is an error. Any other unknown item stays as it is, since the upstream may know
  * its id.
  */
-function withReferencesResolved(log: LogEnd, sent: readonly SentMessage[]): Resolved | ReadMore {
+export function withReferencesResolved(
+  log: LogEnd,
+  sent: readonly SentMessage[],
+): Resolved | ReadMore {
   const ids = sent.map(namedId);
   if (ids.every((id) => id === undefined)) return { sent, isFilledIn: false };
   const byId = new Map(log.messages.map((message) => [itemId(message), message]));
@@ -349,7 +368,7 @@ function overlapOfTail({ stored, sent }: Items, choice: number): history.Overlap
  * Whether reading more of the log is pointless: it was read whole, or up to SEARCHED_MAX. The
  * margin of MESSAGES_MAX allows for the messages that `withoutBrokenAnswer` has dropped.
  */
-function isSearched({ isWhole, messages }: LogEnd): boolean {
+export function isSearched({ isWhole, messages }: LogEnd): boolean {
   return isWhole || messages.length >= SEARCHED_MAX - MESSAGES_MAX;
 }
 
@@ -359,6 +378,15 @@ interface Comparison extends Shared {
   /** The request's system prompt, and its other messages. */
   readonly prompt: readonly ItemMessage[];
   readonly messages: readonly ItemMessage[];
+}
+
+function withPrompt(comparison: Comparison): WritePlan | ReadMore {
+  const { stored, prompt, request } = comparison;
+  const { keptPrompt } = request;
+  if (prompt.length > stored.prompt.length)
+    return keptPrompt ? withUnstoredPrompt(comparison) : withLongerPrompt(comparison);
+  const plan = withSamePlaces(comparison);
+  return plan.edits.some(({ seq }) => keptPrompt?.has(seq)) ? withUnstoredPrompt(comparison) : plan;
 }
 
 /**

@@ -2,7 +2,7 @@
  * Decides what a request at an application's URL changes in the conversation that has one of its
  * answers, the anchor. Only the system prompt and the messages after the anchor are compared. If
  * the log continues differently by at most one exchange, it is rewound. If more would be removed,
- * or the caller lacks the right `write`, the conversation is forked:
+ * or another person's message, or the caller lacks the right `write`, the conversation is forked:
  *
  *   log       1 "Hi"   2 "Hello"   3 "A title?"   4 "Greetings"
  *   request              "Hello"     "Book it"
@@ -44,10 +44,11 @@ export function planOpening(messages: readonly SentMessage[]): AppPlan {
 /** Plans a turn after its anchor. `log` must have all messages from the anchor on. */
 export function planAfter(
   log: LogEnd,
-  request: AnchoredRequest & { readonly mayWrite: boolean },
+  request: AnchoredRequest & { readonly mayWrite: boolean; readonly person: string },
 ): AppPlan | Extract<Plan, { kind: 'fork' }> {
   const { keptSeq, removed, added } = overlapAfter(log, request);
-  if (removed.length > 0 && (!request.mayWrite || !isOneExchange(removed))) {
+  const isOwn = removed.every(({ author = request.person }) => author === request.person);
+  if (removed.length > 0 && (!request.mayWrite || !isOwn || !isOneExchange(removed))) {
     return { kind: 'fork', atSeq: keptSeq };
   }
   const prompt = promptOf(request.messages);

@@ -158,7 +158,10 @@ export class AtomicCalls {
       idempotency: key,
       put: await this.#putOf(context, turn),
       edits,
-      append: append && { ...append.command, ...(await this.#firstAttemptOf(beginning)) },
+      append: append && {
+        ...withNameless(append.command, turn),
+        ...(await this.#firstAttemptOf(beginning)),
+      },
       copies,
       ...(keepsBranch && { keepsBranch }),
       ...(checksumKey && { checksumKey }),
@@ -263,6 +266,14 @@ export class AtomicCalls {
       this.#options.metrics.messageAppended(roles[i] ?? '', 'batch', tokens);
     }
   }
+}
+
+function withNameless(append: CommandOf<'append'>, { namelessCount = 0 }: TurnWrite) {
+  if (namelessCount === 0) return append;
+  const messages = append.messages.map((each, i) =>
+    i < namelessCount ? { ...each, author: undefined } : each,
+  );
+  return { ...append, messages };
 }
 
 function hasFiles({ attachments }: AnyStep): boolean {

@@ -41,6 +41,8 @@ export interface TurnWrite {
   readonly checksumKey?: string | undefined;
   /** At most MESSAGES_MAX. Further ones need another `begin` of the same call. */
   readonly messages: readonly ItemMessage[];
+  /** So many of the first messages get no author. */
+  readonly namelessCount?: number;
   readonly copies: TurnChanges['copies'];
 }
 

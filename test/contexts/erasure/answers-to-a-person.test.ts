@@ -3,7 +3,12 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { seqsOf } from '../../../src/base/seq-ranges.ts';
 import { authoredPage, decodeMessageRow, listDrafts } from '../../../src/contexts/index.ts';
-import { leftoversTerm, ownershipOf, ROOM_FORMAT } from '../../../src/contexts/index.ts';
+import {
+  leftoversTerm,
+  ownershipOf,
+  ROOM_FORMAT,
+  TURN_FORMAT,
+} from '../../../src/contexts/index.ts';
 import type { AuthoredCursor, Command, NewMessage } from '../../../src/contexts/index.ts';
 import { append, assistant, call, finishDraft, message } from '../../support/contexts-fixture.ts';
 import { result, text, tool, user } from '../../support/contexts-fixture.ts';
@@ -326,6 +331,8 @@ describe('a message that a rewind stores again', () => {
     };
     for (const store of [() => again([ANSWER]), () => again([ANSWER], { erase: true }), asCall]) {
       const room = posted(user()).say('', ANSWER);
+      // Later formats refuse a call that removes Bob's question.
+      if (store === asCall) room.format = TURN_FORMAT;
       room.do('ada', store(room));
       assert.deepEqual(room.scan('cy'), only(1, 2));
       await room.forget('bob');
@@ -401,6 +408,9 @@ describe('a message that a rewind stores again', () => {
     const command = begin('c', room.head.version);
     const copy = { append: again([says('IBAN')], { rewindTo: 0 }), copies: [{ index: 0, seq: 3 }] };
     const turn = { ...(command.turn ?? assert.fail()), ...copy };
+    const { reply } = runRestoring(trimmed().room, archive, { ...command, turn });
+    assert.deepEqual(reply, { ok: false, code: 'others_messages' });
+    room.format = TURN_FORMAT;
     assert.ok(runRestoring(room, archive, { ...command, turn }).reply.ok);
     assert.equal(room.authors().split(' ').at(-1), 'bob');
   });

@@ -22,7 +22,7 @@ function anchored(stored: string, sent: string) {
 
 function planOf(stored: string, sent: string, mayWrite: boolean): string {
   const { log, request } = anchored(stored, sent);
-  const plan = planAfter(log, { ...request, mayWrite });
+  const plan = planAfter(log, { ...request, mayWrite, person: '' });
   if (plan.kind === 'fork') return `fork at ${plan.atSeq}`;
   assert.equal(plan.questionCount, plan.messages.length);
   return [
@@ -76,6 +76,6 @@ test('a plan refers to no tools of an answer that it rewinds', () => {
   const messages = log.messages.map((each) =>
     each.role === 'user' ? each : { ...each, metadata },
   );
-  const plan = planAfter({ ...log, messages }, { ...request, mayWrite: true });
+  const plan = planAfter({ ...log, messages }, { ...request, mayWrite: true, person: '' });
   assert.partialDeepStrictEqual(plan, { echo: { tools: { seq: 2 } } });
 });

@@ -91,14 +91,14 @@ for (const [name, end] of Object.entries(ENDS)) {
   });
 }
 
-test('a prepared context gets its first user, and keeps its other metadata', async () => {
+test('a prepared context is guarded for its users, and keeps its other metadata', async () => {
   await call(at('shared'), 'PUT', { metadata: { title: 'T' } });
   const ask = (more: object, headers = {}) =>
     call(at('shared/chat/completions'), 'POST', { ...BODY, ...more }, headers);
   await ask({ user: 'ada' });
   assert.equal((await ask({ user: 'bob' })).status, 200);
-  assert.equal((await ask({}, { 'fastpaca-user': 'bob' })).status, 404);
-  assert.deepEqual((await gateway.get('shared'))['metadata'], { title: 'T', user_id: 'ada' });
+  assert.equal((await ask({}, { 'fastpaca-user': 'cy' })).status, 404);
+  assert.deepEqual((await gateway.get('shared'))['metadata'], { title: 'T' });
 });
 
 for (const [name, settings, isFitted] of [

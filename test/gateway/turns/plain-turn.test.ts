@@ -6,7 +6,7 @@ import { isPlainTurn } from '../../../src/gateway/find/plain-turn.ts';
 const PLAIN = {
   info: { last_seq: 2 },
   log: { prompt: [], messages: [{ seq: 1 }, { seq: 2 }] },
-  plan: { rewindTo: null, messages: [{ role: 'user' }] },
+  plan: { rewindTo: null, edits: [], messages: [{ role: 'user' }] },
 };
 
 test('a turn that only appends is plain', () => {
@@ -15,6 +15,7 @@ test('a turn that only appends is plain', () => {
 
 for (const [name, change] of Object.entries({
   rewinds: { plan: { ...PLAIN.plan, rewindTo: 1 } },
+  'removes a message': { plan: { ...PLAIN.plan, edits: [{ seq: 1, message: null }] } },
   'follows a removed message': { info: { last_seq: 3 } },
   'replaces a draft': { replaces: { draft: 'first' } },
   'adds no message': { plan: { ...PLAIN.plan, messages: [] } },

@@ -5,6 +5,7 @@
  */
 import { abortCooling } from '../archive/cooling.ts';
 import { referToFiles } from '../attach.ts';
+import { dropAddedUser } from '../people/added-user.ts';
 import { noteDepartures } from '../people/note-departures.ts';
 import { notePeople } from '../people/note-people.ts';
 import { trackSummary } from '../summarise.ts';
@@ -38,6 +39,7 @@ export const AFTER_COMMAND: readonly Consequence[] = [
 export const AFTER_ENTRY: readonly Consequence[] = [
   abortCooling,
   notePeople,
+  dropAddedUser,
   noteDepartures,
   reportToFeed,
 ];

@@ -7,8 +7,6 @@
  * context, it is recorded as having leftovers (records/people/leftovers.ts).
  */
 import { firstWhere } from '../../../base/binary-search.ts';
-import { encodeUtf8, textOf } from '../../../base/codec.ts';
-import { mergePatch } from '../../../base/json.ts';
 import { holds, minus, seqsOf } from '../../../base/seq-ranges.ts';
 import { authorRemoval, authorWrites, readAuthor } from '../../records/people/authors.ts';
 import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
@@ -23,7 +21,7 @@ import { fenceWrites, personHash } from '../../records/people/erasure-fences.ts'
 import { leavesTraces, leftoversWrites } from '../../records/people/leftovers.ts';
 import { refuse, windowEvent, type Refusal, type Reply } from '../../records/outcome.ts';
 import type { Target } from '../../records/outcome.ts';
-import { namesIn, ownedBy, ownershipOf, USER_FIELD } from '../../records/people/ownership.ts';
+import { ownedBy, ownershipOf } from '../../records/people/ownership.ts';
 import { isIdleBefore } from '../../records/retention.ts';
 import { listing } from '../../records/tables.ts';
 import { tenantOf } from '../../records/tenants.ts';
@@ -35,6 +33,7 @@ import { indexedConfig, purge } from '../purge.ts';
 import { skipVersions } from '../skip-versions.ts';
 import { statusCut } from '../tombstone.ts';
 import type { Transaction } from '../transaction.ts';
+import { removeUserId } from './added-user.ts';
 import { storeOwnership } from './change.ts';
 import { namelessDraftsOf } from './unfinished-answers.ts';
 
@@ -203,7 +202,7 @@ function forgetPerson(tx: Transaction, person: string): void {
   const hers = listDrafts(tx.rows, context).open.filter((id) => author?.drafts.includes(id));
   endDrafts(tx, hers);
   tx.write(authorRemoval(tx.rows, context, person));
-  removeUserId(tx, person);
+  removeUserId(tx, (user) => user === person);
   removeValues(tx, person);
   removeAsker(tx, person);
   listErasure(tx, person);
@@ -228,14 +227,6 @@ function removeValues(tx: Transaction, person: string): void {
   const { context, config } = tx.target();
   if (!config.contributors?.some((each) => each.person === person)) return;
   const settings = withoutValuesOf(person, config, 'context');
-  tx.run({ type: 'put', context, settings, ifConfigRevision: -1, mustExist: true });
-}
-
-function removeUserId(tx: Transaction, person: string): void {
-  const { context, config } = tx.target();
-  if (namesIn(config.metadataText).user !== person) return;
-  const without = mergePatch(textOf(config.metadataText), JSON.stringify({ [USER_FIELD]: null }));
-  const settings = { metadataText: encodeUtf8(without) };
   tx.run({ type: 'put', context, settings, ifConfigRevision: -1, mustExist: true });
 }
 

@@ -13,6 +13,7 @@ import { decodeMessageRow, EDITS_MAX } from '../../records/message.ts';
 import type { Reply } from '../../records/outcome.ts';
 import { authorRemoval, authorRowIndexing, authorWrites } from '../../records/people/authors.ts';
 import {
+  NEVER,
   personInKey,
   readAuthor,
   tracesOf,
@@ -29,9 +30,6 @@ import { firstSpeakerAfter, lastAskerOf } from './earlier-rules.ts';
 import { ownerAfter } from './owner.ts';
 import { indexedConfig } from '../purge.ts';
 import type { Transaction } from '../transaction.ts';
-
-/** The `firstVersion` of a person who has written no message: higher than any real version. */
-const NEVER = Number.MAX_SAFE_INTEGER;
 
 /**
  * Why a person gets an author row. A `formerOwner` may have written anything in the context so far.

@@ -39,6 +39,14 @@ const AUTHOR = withTrailing(BASE_AUTHOR, 'traces', TRACES);
 export interface Author extends ValueOf<typeof AUTHOR> {}
 const AUTHOR_ROW = row(AUTHOR);
 
+/** The `firstVersion` of a person who has written no message: higher than any real version. */
+export const NEVER = Number.MAX_SAFE_INTEGER;
+
+/** False for a person who has only sent a command such as a vote. */
+export function hasWritten(author: Author | null): boolean {
+  return author !== null && author.firstVersion !== NEVER;
+}
+
 type Source = Pick<Rows, 'get'>;
 
 /** The person's id as a JSON string. That escapes control characters, which keys cannot contain. */

@@ -55,7 +55,12 @@ const BASE_OWNERSHIP = record({
  * `asker`: in a context without an owner, the only person who has asked questions, and who is
  * therefore billed. Needs ROOM_FORMAT.
  */
-export const OWNERSHIP = withOptional(BASE_OWNERSHIP, 'asker', STRING);
+const BILLED_OWNERSHIP = withOptional(BASE_OWNERSHIP, 'asker', STRING);
+/**
+ * `hadUser`: the metadata had a `user_id` from the gateway until the context became shared, so
+ * model calls with `Fastpaca-User` stay guarded. Needs CHOICE_FORMAT.
+ */
+export const OWNERSHIP = withOptional(BILLED_OWNERSHIP, 'hadUser', BOOL, 1);
 export interface Ownership extends ValueOf<typeof OWNERSHIP> {}
 
 export const UNOWNED: Ownership = {

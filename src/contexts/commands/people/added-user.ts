@@ -1,0 +1,39 @@
+/**
+ * Removes the `user_id` that the gateway has added, once its context is shared. A filter by that
+ * field, as in a recall, would otherwise give the first speaker all that the others write.
+ */
+import { encodeUtf8, textOf } from '../../../base/codec.ts';
+import { mergePatch } from '../../../base/json.ts';
+import { isCold } from '../../records/archive/cold.ts';
+import { isVisible } from '../../records/context-record.ts';
+import { isShared, namesIn, USER_FIELD } from '../../records/people/ownership.ts';
+import type { Transaction } from '../transaction.ts';
+import { storeOwnership } from './change.ts';
+
+/** A `user_id` that a program has written makes its user the owner, so it is never removed here. */
+export function dropAddedUser(tx: Transaction): void {
+  const { command, newHeader: header } = tx;
+  if (!tx.has('roomsWithoutUser') || command.origin === undefined) return;
+  if (header === null || !isVisible(header) || isCold(header)) return;
+  const { ownership } = tx.target().config;
+  if (ownership === undefined || !isShared(ownership)) return;
+  const { updatedAt } = header;
+  if (!removeUserId(tx, (user) => user !== '')) return;
+  storeOwnership(tx, tx.target().config, { ...ownership, hadUser: true });
+  // An import sets the time of its context.
+  tx.storeHeader({ ...tx.target().header, updatedAt });
+  tx.requireMerge();
+  tx.mergeWrites();
+}
+
+/** Returns whether the metadata had such a `user_id`, and has lost it. */
+export function removeUserId(tx: Transaction, isRemoved: (user: string) => boolean): boolean {
+  const { context, config } = tx.target();
+  const text = textOf(config.metadataText);
+  // Spares most writes to a room the parsing of its metadata.
+  if (!text.includes(USER_FIELD) && !text.includes('\\u')) return false;
+  if (!isRemoved(namesIn(config.metadataText).user)) return false;
+  const without = mergePatch(text, JSON.stringify({ [USER_FIELD]: null }));
+  const settings = { metadataText: encodeUtf8(without) };
+  return tx.run({ type: 'put', context, settings, ifConfigRevision: -1, mustExist: true }).ok;
+}

@@ -1,0 +1,42 @@
+/**
+ * Keeps a model call from removing other people's messages. The gateway plans no such removal
+ * (gateway/plan/rooms.ts), and this check holds that for every plan at any URL.
+ */
+import { seqsOf } from '../../../base/seq-ranges.ts';
+import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
+import { responds } from '../../../messages/turns.ts';
+import type { TurnChanges } from '../../records/commands.ts';
+import { decodeMessageRow } from '../../records/message.ts';
+import type { Target } from '../../records/outcome.ts';
+import { Removals } from '../../records/past-messages.ts';
+import { personOf, UNOWNED } from '../../records/people/ownership.ts';
+import { kindOfRow } from '../../records/turns/message-kinds.ts';
+
+/**
+ * Whether the turn removes a message whose author is not `caller`, and does not store it again. A caller without a name may be
+ * the only author, and may replace anybody's failed answer. Of a rewind, only the newest
+ * MESSAGES_MAX messages are read.
+ */
+export function removesOthers(
+  { rows, context, header, config }: Target,
+  { edits, append, copies }: TurnChanges,
+  caller: string,
+): boolean {
+  const { ownership = UNOWNED } = config;
+  const { owner, hasAuthors } = ownership;
+  if (!hasAuthors && (owner === '' || caller === '' || caller === owner)) return false;
+  const rewindTo = append?.rewindTo ?? -1;
+  const newest =
+    rewindTo === -1
+      ? []
+      : new Removals(rows, context).lastCurrent(header.lastSeq + 1, MESSAGES_MAX);
+  const rewound = seqsOf(newest).filter((seq) => seq > rewindTo);
+  const removed = edits.filter(({ message }) => message === null).map(({ seq }) => seq);
+  const moved = new Set(copies.map(({ seq }) => seq));
+  return [...removed, ...rewound].some((seq) => {
+    if (moved.has(seq)) return false;
+    const row = decodeMessageRow(rows.get('message', context, seq));
+    if (row === null || ['', caller].includes(row.author)) return false;
+    return caller === '' ? !responds(kindOfRow(row)) : personOf(row, ownership) !== caller;
+  });
+}
