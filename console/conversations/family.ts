@@ -1,11 +1,10 @@
 /** A family: a context, and those that the gateway has derived from it. */
-import { hasCode } from 'client/errors.ts';
 import type { ContextEntry } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
 import { addSums } from '../../src/base/priced-sums.ts';
-import { covers, may, scopeOf } from '../access.ts';
+import { covers, may } from '../access.ts';
 import { client } from '../api.ts';
 import { costText } from '../costs/bill.ts';
 import { go, linkTo, METADATA } from '../route.ts';
@@ -29,11 +28,11 @@ interface Props {
 export function FamilyBar({ root, listed }: Props): Html {
   const [isAsked, ask] = useState(false);
   const cost = costOfAll(listed);
-  const run = () => eraseFamily(root).then(() => go(linkTo(['conversations'])));
+  const run = () => eraseFamily(listed[0]?.id ?? root).then(() => go(linkTo(['conversations'])));
   const question = html`<${Confirm} title="Erase this family?" action="Erase" close=${() => ask(false)} run=${run}>
     <p>
       This erases <code>${root}</code> and every conversation that was derived from it, also those
-      that the list does not show. It cannot be undone.
+      that the list does not show. Forks that a program has asked for stay. It cannot be undone.
     </p>
   <//>`;
   return html`<p class="controls">
@@ -43,15 +42,9 @@ export function FamilyBar({ root, listed }: Props): Html {
     ${isAsked ? question : null}`;
 }
 
-/** The first context goes first, so that nothing is derived from it meanwhile. */
-async function eraseFamily(root: string): Promise<void> {
-  const store = client.value;
-  try {
-    while ((await store.deleteContext(root, { purge: true })).status !== 'done')
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-  } catch (error) {
-    if (!hasCode(error, 'context_not_found')) throw error;
-  }
-  for (const prefix of scopeOf('').prefixes)
-    await store.eraseContexts({ metadata: { root_context: root }, ...(prefix && { prefix }) });
+/** Any member leads to the family, and the store may have forgotten the id of an erased root. */
+async function eraseFamily(member: string): Promise<void> {
+  const erase = () => client.value.deleteContext(member, { purge: true, family: true });
+  while ((await erase()).status !== 'done')
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
 }

@@ -26,6 +26,7 @@ const OWNERS = { app: 'app', user_id: 'user' };
 const SHOWN_ELSEWHERE = [
   'title',
   'root_context',
+  'fastpaca_copy',
   'session_id',
   'parent_session_id',
   ...Object.keys(OWNERS),

@@ -34,15 +34,6 @@ interface EraserOptions {
 /** `redacted`: a shared context has lost a person's messages. */
 type Erased = 'purged' | 'redacted' | 'left';
 
-/** Whether to leave a context that matches. It still counts as not purged. */
-type Spares = (id: string) => boolean;
-
-interface ErasureOptions {
-  readonly spares?: Spares;
-  /** The caller's erasure cannot end with this call, so it sets no fence. */
-  readonly isInterim?: boolean;
-}
-
 interface ErasureProgress {
   /** Nothing is left on any replica. */
   readonly complete: boolean;
@@ -66,15 +57,11 @@ export class BulkEraser {
   }
 
   /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
-  async erase(
-    tenant: string,
-    filter?: Filter,
-    { spares, isInterim = false }: ErasureOptions = {},
-  ): Promise<ErasureProgress> {
+  async erase(tenant: string, filter?: Filter): Promise<ErasureProgress> {
     const query = { tenant, filter, isForErasure: true };
     // Before the search, for a restore that is under way (cli/src/restore/page-restore.ts).
     await this.#noteErased(tenant, filter);
-    const first = await this.#eraseFound(query, spares);
+    const first = await this.#eraseFound(query);
     // Again, so that the time is later than every write that was erased.
     await this.#noteErased(tenant, filter);
     const { purged, redacted } = first;
@@ -88,13 +75,29 @@ export class BulkEraser {
     }
     const isClean = (): boolean => census.count === 0 && !census.isPurging && !isUnchecked;
     // An erasure by age spares what is being written.
-    const needsFence = filter?.updatedBefore === undefined && !isInterim;
+    const needsFence = filter?.updatedBefore === undefined;
     const withUnattributed = personAmong(filter?.terms ?? []) !== null;
     if (isClean() && (needsFence || withUnattributed)) {
-      if (needsFence) await this.#options.people.fence(fenceHashes(tenant, filter));
+      if (needsFence) await this.fence(tenant, filter);
       census = await this.#options.census.take({ ...query, withUnattributed });
     }
     return { complete: isClean(), contexts: census.count, purged, redacted, ...doubtsOf(census) };
+  }
+
+  /**
+   * All contexts that match, for an erasure that spares some. With `withExpired`, matching expiries
+   * count as purging, and so does an archive that may have contexts which the nodes do not know.
+   */
+  async find(tenant: string, filter: Filter, { withExpired = false } = {}): Promise<Findings> {
+    const query = { tenant, filter, isForErasure: true, findsAll: true };
+    if (!withExpired) return this.#options.census.take(query);
+    const found = await this.#hasten(query);
+    return { ...found, isPurging: found.isPurging || this.#options.archive?.isUnchecked === true };
+  }
+
+  /** Afterwards no write that began earlier can create a context that matches. */
+  fence(tenant: string, filter: Filter | undefined): Promise<void> {
+    return this.#options.people.fence(fenceHashes(tenant, filter));
   }
 
   /** An erasure by age is not noted: a backup cannot tell which contexts were idle at its time. */
@@ -107,14 +110,14 @@ export class BulkEraser {
   }
 
   /** A context that fails must not keep the others from being erased, so its error comes last. */
-  async #eraseFound(query: CensusQuery, spares?: Spares) {
+  async #eraseFound(query: CensusQuery) {
     const counts = { purged: 0, redacted: 0 };
     const deadline = performance.now() + this.#options.timeoutMs;
     const left = new Set<string>();
     let failure: unknown;
     for (;;) {
       const census = await this.#options.census.take(query);
-      const ids = census.ids.filter((id) => !left.has(id) && spares?.(id) !== true);
+      const ids = census.ids.filter((id) => !left.has(id));
       if (ids.length === 0 || performance.now() >= deadline) {
         if (failure !== undefined) throw failure;
         return { ...counts, census };

@@ -33,6 +33,8 @@ import { pages } from '../base/pages.ts';
 
 /** Contexts of each group that one round of an erasure purges. */
 const IDS_PER_GROUP = 32;
+/** With `findsAll`. */
+const IDS_PER_GROUP_MAX = 4096;
 const GROUPS_AT_ONCE = 8;
 /** Rows of one read of one group. */
 const READ_ROWS = 128;
@@ -59,6 +61,8 @@ export interface CensusQuery {
   readonly filter?: Filter | undefined;
   /** Also find `ids` and `isPurging`. */
   readonly isForErasure: boolean;
+  /** `ids` has more than one round of an erasure takes. Not with `updatedBefore`. */
+  readonly findsAll?: boolean;
   /** Also find `expired`, which reads all expiries since the last sweep. */
   readonly withExpired?: boolean;
   /** Also find `hasUnattributed` and `leftovers`. */
@@ -118,9 +122,10 @@ export class Census {
     // Unlike the headers, a tenant's term names no purged contexts.
     const indexed = terms.length === 0 && tenant !== '' ? [tenantTerm(tenant)] : terms;
     const { updatedBefore } = sought;
+    const limit = request.findsAll === true ? IDS_PER_GROUP_MAX : IDS_PER_GROUP;
     const find = (group: number): Promise<string[]> =>
       updatedBefore === undefined
-        ? unpurged(rows, group, { ...sought, terms: indexed })
+        ? unpurged(rows, group, { ...sought, terms: indexed, limit })
         : longestIdle(this.#options, group, { ...sought, updatedBefore });
     return readHostedGroups(router, { groups, deadline }, async () => {
       const census = { count: 0, ids: [] as string[], expired: [] as string[], isPurging: false };
@@ -164,7 +169,11 @@ export class Census {
 }
 
 /** The first matching contexts of a group, with tombstoned ones and unfinished forks. */
-async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
+async function unpurged(
+  rows: Rows,
+  group: number,
+  { prefix, terms, limit }: Filter & { readonly limit: number },
+): Promise<string[]> {
   const index = GroupTerms.read(rows, group, terms);
   if (index === null && terms.length > 0) return [];
   const candidates = pages<{ id: string; matches: boolean }>(READ_ROWS, async (last) => {
@@ -181,9 +190,9 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
   const ids: string[] = [];
   for await (const page of candidates) {
     ids.push(...page.filter(({ matches }) => matches).map(({ id }) => id));
-    if (ids.length >= IDS_PER_GROUP) break;
+    if (ids.length >= limit) break;
   }
-  return ids.slice(0, IDS_PER_GROUP);
+  return ids.slice(0, limit);
 }
 
 /** Of the filter's person. Other terms are ignored, because the metadata may have changed since. */

@@ -11,7 +11,7 @@ import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
 import { contextNotFound } from '../queries/index.ts';
 import type { AppUpstreams, Upstream } from '../models/index.ts';
-import type { Call, ModelCall } from './call.ts';
+import type { App, Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
 import { messages } from './protocols/messages.ts';
 import { Exchange } from './exchange.ts';
@@ -22,6 +22,7 @@ import type { Protocol } from './protocols/protocol.ts';
 import { receiptOf } from './end/receipt.ts';
 import { responses, WITHOUT_STATE } from './protocols/responses.ts';
 import { Sender } from './send/sender.ts';
+import { AppSearch } from './find/in-app.ts';
 import { StoredConversation } from './find/stored-conversation.ts';
 import { prependWindow } from './prompts/unstored-prompt.ts';
 
@@ -30,6 +31,8 @@ const PROTOCOLS = [chatCompletions, responses, messages];
 const TOTAL_FACTOR = 6;
 /** Time reserved at shutdown to store the partial answers of the calls that were aborted. */
 const LAST_WRITES_MS = 1500;
+/** Longest search for the conversation of a history that the provider is to compact. */
+const SEARCH_WAIT_MS = 3000;
 const CHECKPOINTS_MAX = 4096;
 const PAUSES_MAX = 4096;
 
@@ -101,11 +104,30 @@ export class Gateway {
   }
 
   /** Forwards a call to the upstream without storing its messages (pass-on.ts). */
-  passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
+  passOn(path: string, call: Call, changes: JsonObject = {}, source?: string): Promise<void> {
     const protocol = this.protocolAt(path);
     return this.#run(call, (parts, { signal }) =>
-      passOn(parts, call, { path, protocol, changes, signal }),
+      passOn(parts, call, { path, protocol, changes, signal, source }),
     );
+  }
+
+  /**
+   * Forwards a request to compact a history at an application's URL. It is answered even if the
+   * store cannot tell the history's conversation.
+   */
+  compact(path: string, call: ModelCall, app: App): Promise<void> {
+    return this.#run(call, async (parts, abort) => {
+      const search = async () => new AppSearch({ parts, call, abort }, app).findRelative();
+      const finding = search().catch(() => undefined);
+      const source = await within(SEARCH_WAIT_MS, finding, undefined);
+      await passOn(parts, call, {
+        path,
+        protocol: null,
+        changes: {},
+        signal: abort.signal,
+        source,
+      });
+    });
   }
 
   /**
@@ -118,7 +140,7 @@ export class Gateway {
     if (info === null) throw contextNotFound(context);
     const { upstream } = await this.#partsOf(call);
     await prependWindow(call, { conversation, info }, upstream.sizes);
-    return this.passOn(path, call, WITHOUT_STATE);
+    return this.passOn(path, call, WITHOUT_STATE, context);
   }
 
   answer(call: ModelCall): Promise<void> {

@@ -7,6 +7,7 @@ import { isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
 import { CallMeter, recordInLedger, withInputTokens } from '../models/index.ts';
 import type { Call } from './call.ts';
+import { noteSummary, summaryIn } from './find/compacted.ts';
 import { maskedAnswer } from './relay/masked-answer.ts';
 import { openai } from './protocols/openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
@@ -36,10 +37,12 @@ export interface Passing {
   /** Members of the request to override for the upstream. Undefined removes a member. */
   readonly changes: JsonObject;
   readonly signal: AbortSignal;
+  /** The conversation whose history the request has, if the provider may summarise it. */
+  readonly source?: string | undefined;
 }
 
 export async function passOn(parts: GatewayParts, call: Call, passing: Passing): Promise<void> {
-  const { path, protocol, changes, signal } = passing;
+  const { path, protocol, changes, signal, source } = passing;
   const vendor = protocol ?? openai;
   const fields = call.body?.fields ?? {};
   const model = vendor.modelOf(fields);
@@ -66,8 +69,13 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
     const mayBeFree = protocol === null && !isCounted;
     const ledger = { tenant: call.tenant, app: call.appName };
     const recording = recordInLedger(parts, { ledger, meter, outcome, mayBeFree });
-    parts.later(recording);
-    await within(RECORD_WAIT_MS, recording, undefined);
+    const summary = summaryIn(outcome.response);
+    const writes = Promise.all([
+      recording,
+      summary && source !== undefined && noteSummary(parts, source, summary),
+    ]);
+    parts.later(writes);
+    await within(RECORD_WAIT_MS, writes, undefined);
   }
   finish();
 }

@@ -22,6 +22,7 @@ import {
 import { beginCall, findingsOf, type OpenAside } from './begin/begin.ts';
 import type { OpenTurn } from './begin/turn.ts';
 import { storeEnd } from './end/turn-end.ts';
+import { noteSummary, summaryIn } from './find/compacted.ts';
 import type { Findings, Replay } from './find/finding.ts';
 import type { RunningCall } from './parts.ts';
 import { RECORD_WAIT_MS } from './pass-on.ts';
@@ -99,9 +100,13 @@ export class StoredCall {
       start.kind === 'turn'
         ? this.#endTurn(start, outcome)
         : start.open.end(outcome).then(() => undefined);
-    const error = await this.#storeWait.wait(ending);
+    const summary = summaryIn(outcome.response);
+    const { parts } = this.#running;
+    const noting =
+      summary && ending.finally(() => noteSummary(parts, start.conversation.context, summary));
+    const error = await this.#storeWait.wait(noting ?? ending);
     if (error !== null && !this.#storeWait.tolerates(error)) return error;
-    this.#running.parts.metrics.callsUnstored.inc();
+    parts.metrics.callsUnstored.inc();
     return undefined;
   }
 

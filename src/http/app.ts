@@ -3,6 +3,7 @@ import { createServer, type IncomingMessage, type ServerOptions } from 'node:htt
 import type { Duplex } from 'node:stream';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
+import { FamilyEraser } from '../families/index.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { NodeTls } from '../transport/index.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
@@ -123,7 +124,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   const limits = { bodyBytesMax: config.bodyBytesMax, waitMs: config.requestTimeoutMs, clientOf };
   limitBodies(api, limits);
   mendSurrogates(api);
-  const routeDeps: ApiRouteDeps = { ...deps, clientOf, record, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
+  const routeDeps: ApiRouteDeps = { ...deps, clientOf, record, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits), families: new FamilyEraser(deps) };
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();

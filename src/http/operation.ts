@@ -15,6 +15,7 @@ import type { Bill, BulkEraser, ErasedPeople, Census, Changes, DailySpend, Listi
 import type { Recall, Search } from '../search/index.ts';
 import { toJson, type ReadAnswer } from '../queries/index.ts';
 import type { StreamServer } from '../streams/index.ts';
+import type { FamilyEraser } from '../families/index.ts';
 import type { Gateway } from '../gateway/index.ts';
 import type { RecallByMeaning, UpstreamReport } from '../models/index.ts';
 import type { Apps } from '../config/apps.ts';
@@ -216,7 +217,7 @@ export interface RouteDeps {
   readonly search: Pick<Search, 'page'>;
   readonly recall: Pick<Recall, 'recall' | 'read'>;
   readonly census: Pick<Census, 'count'>;
-  readonly eraser: Pick<BulkEraser, 'erase'>;
+  readonly eraser: Pick<BulkEraser, 'erase' | 'find' | 'fence'>;
   readonly erasedPeople: Pick<ErasedPeople, 'find' | 'undo'>;
   readonly apps: Apps;
   readonly authenticator: Authenticator;
@@ -241,6 +242,7 @@ export interface RouteDeps {
 export interface ApiRouteDeps extends RouteDeps {
   readonly sender: Sender;
   readonly answers: LargeAnswers;
+  readonly families: FamilyEraser;
   /** Audits an answer that passes no hook. */
   readonly record: Recorder | undefined;
   /** Name of the client that sent a request. */

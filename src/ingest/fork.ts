@@ -11,6 +11,8 @@ export interface ForkRequest {
   readonly atSeq: number | null;
   /** JSON object text that replaces the source's metadata; null keeps them. */
   readonly metadata: string | null;
+  /** The gateway makes it unasked, so it stays in the source's family. */
+  readonly isCopy?: true;
 }
 
 export const FORK_BODY = {

@@ -198,6 +198,8 @@ export interface ReadResult {
   readonly hasNewMarks?: boolean;
   /** Reads of a window and its explanation: the body is empty, and the read must be repeated with these passages. */
   readonly needs?: RecallNeed;
+  /** Reads of a context: its own erasures are complete, but those of its copies may not be. */
+  readonly mayAwaitFamily?: boolean;
   /** With asValue, in place of the body. */
   readonly info?: ContextInfo;
   readonly times?: ChangeTimes;

@@ -1,6 +1,6 @@
 /** Answers of reads as values, for callers within the server. Names are those of the API. */
 import type { JsonObject } from '../base/json.ts';
-import { settersOf, type Ownership } from '../contexts/index.ts';
+import { membershipOf, settersOf, type Membership, type Ownership } from '../contexts/index.ts';
 import type { ContextConfig, ContextHeader, SetSettings, Strategy } from '../contexts/index.ts';
 import { appOf, belongingOf, fitOf, policyOf } from './render.ts';
 
@@ -10,6 +10,9 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly last_seq: number;
   readonly checksum_key?: string;
   readonly erasing?: true;
+  readonly isDeleted?: true;
+  /** Present for a chat of the gateway. */
+  readonly family?: Membership;
   readonly forked_from?: { readonly seq: number };
   readonly model?: string | null;
   readonly dialect?: string;
@@ -78,12 +81,14 @@ export function setSettingsOf(config: ContextConfig): SetSettings {
   return set;
 }
 
-export function contextInfo(config: ContextConfig, header: ContextHeader): ContextInfo {
+export function contextInfo(id: string, config: ContextConfig, header: ContextHeader): ContextInfo {
   const { checksumKey, forkedFrom } = header;
   const budget = config.givenBudget || config.tokenBudget;
   const fit = fitOf(config);
   const app = appOf(config);
   const { hasAuthors = false, merges = [], hadUser = false } = config.ownership ?? {};
+  const metadata: JsonObject = JSON.parse(Buffer.from(config.metadataText).toString());
+  const family = membershipOf(id, header, config, metadata);
   return {
     version: header.version,
     config_revision: header.configRevision,
@@ -96,7 +101,7 @@ export function contextInfo(config: ContextConfig, header: ContextHeader): Conte
     trigger_ratio: config.triggerRatio,
     ttl_seconds: config.ttlSeconds || null,
     fixed_tokens: header.fixedTokens,
-    metadata: JSON.parse(Buffer.from(config.metadataText).toString()),
+    metadata,
     policy: policyOf(config.policy),
     ...belongingOf(config),
     ...(config.dialect && { dialect: config.dialect }),
@@ -104,6 +109,8 @@ export function contextInfo(config: ContextConfig, header: ContextHeader): Conte
     ...(app && { app }),
     ...(checksumKey !== undefined && { checksum_key: checksumKey }),
     ...(header.erasing && { erasing: true }),
+    ...(header.status === 'tombstoned' && { isDeleted: true }),
+    ...(family && { family }),
     ...(forkedFrom && { forked_from: { seq: forkedFrom.seq } }),
   };
 }

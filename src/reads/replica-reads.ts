@@ -2,7 +2,7 @@
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { authoredAnswer } from './share-of-person.ts';
-import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, hasWritten, readAuthor, incarnationOf, isCold, lastMessageAt, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, CHOICE_FORMAT, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, hasWritten, readAuthor, incarnationOf, isCold, lastMessageAt, membershipOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, CHOICE_FORMAT, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -44,8 +44,8 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(one(log, verb));
     case 'get':
       if (verb.writer !== undefined) return { ...NO_ANSWER, hasWritten: hasWritten(readAuthor(rows, id, verb.writer)) };
-      if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(config, header), ...(verb.withTimes === true && { times: changeTimes(log) }) };
-      return plain(contextJson(log, config, verb));
+      if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(id, config, header), ...(verb.withTimes === true && { times: changeTimes(log) }) };
+      return { ...plain(contextJson(log, config, verb)), ...(mayAwaitFamily(log, config) && { mayAwaitFamily: true }) };
     case 'settings':
       return plain(encodeSettings(config, header.configRevision));
     case 'tail':
@@ -86,6 +86,10 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
 function contextJson({ id, header }: Log, config: ContextConfig, { withIncarnation }: Extract<ReadVerb, { verb: 'get' }>): Buffer {
   const json = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
   return Buffer.concat([withIncarnation === true ? withField(json, 'incarnation', `${incarnationOf(header)}`) : json, LINE_END]);
+}
+
+function mayAwaitFamily({ id, header }: Log, config: ContextConfig): boolean {
+  return header.erasedVersion > 0 && !header.erasing && membershipOf(id, header, config)?.ownerHash !== undefined;
 }
 
 function changeTimes({ rows, id, header }: Log): ChangeTimes {

@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, findReferences, namesIn, quotedId, USER_FIELD, type Command, type ContextConfig, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
+import { COPY_FIELD, decodeCommand, findReferences, namesIn, quotedId, ROOT_FIELD, rootIn, USER_FIELD, type Command, type ContextConfig, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
 import { forkedWithDefaults, patchMetadataText, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
@@ -24,7 +24,7 @@ interface ForkAccess {
 }
 
 /** Resolves once readers find the new context. Throws ApiError context_exists, and those of reads and writes. */
-export async function fork({ reads, propose, attachments, origin, appDefaults, storesContributors }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
+export async function fork({ reads, propose, attachments, origin, appDefaults, storesContributors }: ForkAccess, source: string, { id, atSeq, metadata, isCopy }: ForkRequest, client: ClientName): Promise<void> {
   const cancel = async (error: unknown): Promise<never> => {
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
@@ -40,7 +40,8 @@ export async function fork({ reads, propose, attachments, origin, appDefaults, s
     const command = copyOf(body);
     const slice = mayHaveAttachments ? command : null;
     const hasReferences = slice !== null && findReferences(body).length > 0;
-    const plan = command.plan && { ...command.plan, config: forkedWithDefaults(metadata === null ? withMaker(command.plan.config, origin) : command.plan.config, appDefaults) };
+    const config = command.plan && (isCopy ? command.plan.config : withoutFamily(command.plan.config));
+    const plan = command.plan && config && { ...command.plan, config: forkedWithDefaults(metadata === null ? withMaker(config, origin) : config, appDefaults) };
     // Readers must not find the new context before its attachments, so another command follows.
     const reply = await propose({ ...command, plan, origin, isLast: command.isLast && !hasReferences });
     // The unfinished fork had expired: it begins again.
@@ -59,6 +60,12 @@ export async function fork({ reads, propose, attachments, origin, appDefaults, s
     const copiedSeq = slice === null ? lastSeq : isResumed ? 0 : Math.min(lastSeq, slice.fromSeq + slice.rows.length - 1);
     query = { to: id, atSeq: forkedFrom.seq, version: forkedFrom.version, fromSeq: copiedSeq + 1, metadata: null };
   }
+}
+
+/** A fork that a program asks for is independent: the erasure of its source's family leaves it. */
+function withoutFamily(config: ContextConfig): ContextConfig {
+  if (rootIn(config).root === undefined) return config;
+  return { ...config, metadataText: patchMetadataText(config.metadataText, { [ROOT_FIELD]: null, [COPY_FIELD]: null }) };
 }
 
 /** A `user_id` that the gateway has added would show one person's fork in another's listing and recall. */

@@ -23,6 +23,7 @@ export function thawUrgency(command: Command): Urgency {
     command.type === 'clear' ||
     command.type === 'erase_author' ||
     command.type === 'erase_contributions' ||
+    command.type === 'erase_copied' ||
     (command.type === 'edit' && command.erase === true);
   return isErasure || command.type === 'tombstone' ? 'essential' : 'normal';
 }

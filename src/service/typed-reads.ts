@@ -26,6 +26,7 @@ export interface StoredMessage extends ItemMessage {
   readonly author?: string;
   /** Only in a page with `all`: the message is no longer current. */
   readonly replaced_at_version?: number;
+  readonly erased?: true;
 }
 
 export interface WindowParts {

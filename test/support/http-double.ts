@@ -232,7 +232,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const recovery = { status: async () => ({ state: 'none' as const, message: '', nodes: [] }), losses: nothing, surplus: nothing, adopt: async () => undefined, detach: nothing };
   const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
   const census = { count: async () => 0 };
-  const eraser = { erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false, leftovers: [] }) };
+  const eraser = { find: async () => ({ count: 0, ids: [], isPurging: false }), fence: async () => {}, erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false, leftovers: [] }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const noAccounts = async () => ({ accounts: [], hasMore: false });
   const bookmark = { places: [], nextGroup: 0, completeAt: 0 };

@@ -128,8 +128,8 @@ export class Context {
     return this.#send({ method: 'PATCH', path: `${messagePath(message)}/metadata`, body: { metadata }, signal });
   }
 
-  /** Removes one message. `erase`: from all disks and the archive too. */
-  async remove(message: number | string, { signal, ...query }: CallOptions & { readonly if_version?: number | undefined; readonly erase?: boolean | undefined } = {}): Promise<{ readonly version: number }> {
+  /** Removes one message. `erase`: from all disks, the archive and the gateway's copies too. `family`: as in `rewind`. */
+  async remove(message: number | string, { signal, ...query }: CallOptions & { readonly if_version?: number | undefined; readonly erase?: boolean | undefined; readonly family?: boolean | undefined } = {}): Promise<{ readonly version: number }> {
     try {
       return await this.#send({ method: 'DELETE', path: messagePath(message), query, signal, repeat: 'guarded' });
     } catch (error) {
@@ -142,8 +142,8 @@ export class Context {
   /** Takes back all messages after `to_seq` and appends others, in one step. */
   rewind<const W extends WindowRequest>(to_seq: number, messages: readonly (MessageInput | ReturnedMessage)[], options: RewindOptions & AskWindow<W>): Promise<AppendedList & WithWindow<W>>;
   rewind(to_seq: number, messages?: readonly (MessageInput | ReturnedMessage)[], options?: RewindOptions): Promise<AppendedList>;
-  rewind(to_seq: number, messages: readonly (MessageInput | ReturnedMessage)[] = [], { signal, idempotency_key, erase, if_version, window }: RewindOptions & Partial<AskWindow> = {}): Promise<AppendedList> {
-    return write(this.#transport, this.#path, { method: 'POST', path: `${this.#path}/rewind`, query: { erase }, headers: keyed(idempotency_key), body: { to_seq, messages, if_version, window }, signal });
+  rewind(to_seq: number, messages: readonly (MessageInput | ReturnedMessage)[] = [], { signal, idempotency_key, erase, family, if_version, window }: RewindOptions & Partial<AskWindow> = {}): Promise<AppendedList> {
+    return write(this.#transport, this.#path, { method: 'POST', path: `${this.#path}/rewind`, query: { erase, family }, headers: keyed(idempotency_key), body: { to_seq, messages, if_version, window }, signal });
   }
 
   /** Copies the conversation, up to `at_seq` if given, into a new context. */

@@ -143,6 +143,8 @@ export interface AppendOptions extends CallOptions {
 export interface RewindOptions extends Omit<AppendOptions, 'upsert'> {
   /** Also erase the content from all disks and the archive. */
   readonly erase?: boolean | undefined;
+  /** With `erase`. Default: also in the gateway's copies that have the same owner. `true`: in all of them. `false`: in none. */
+  readonly family?: boolean | undefined;
 }
 /** `true`, or options as those of `window()`. */
 export type WindowRequest = true | (Pick<WindowOptions, 'dialect' | 'ui_steps' | 'cache' | 'budget_tokens' | 'full' | 'attachments'> & { readonly for?: Provider | 'openai-responses' | 'gemini' | 'bedrock' | undefined });
@@ -231,7 +233,7 @@ export interface DeleteOptions extends CallOptions {
   readonly keep_id?: boolean | undefined;
   /** With `keep_id`: fails with `conflict` unless the context is at this version. */
   readonly if_version?: number | undefined;
-  /** With `purge`: also the other contexts of the gateway's conversation. */
+  /** With `purge`. Default: also the gateway's copies that have the same owner. `true`: all of them. `false`: none. */
   readonly family?: boolean | undefined;
 }
 

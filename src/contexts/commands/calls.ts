@@ -318,6 +318,13 @@ function markAnswer(tx: Transaction, { marks }: End): void {
   tx.write(markWrites(tx.rows, { context, seq }, marks));
 }
 
+/** For a provider's summary, which may come without a turn (src/gateway/find/compacted.ts). */
+export function markLast(tx: Transaction, { mark }: CommandOf<'mark'>): Reply {
+  const { rows, context, header } = tx.target();
+  tx.write(markWrites(rows, { context, seq: header.lastSeq }, [mark]));
+  return { ok: true, type: 'mark' };
+}
+
 /**
  * Removes the call's question, `fromSeq` to `toSeq`, from the log. If other messages were appended
  * after it, the question is removed message by message and not by a rewind, so that those stay.

@@ -4,13 +4,12 @@
  * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
  * An expiry takes a cheaper way: see records/retention.ts.
  */
-import { textOf } from '../../base/codec.ts';
-import { asObject, parseOr } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { decodeConfig, newHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedWrite } from '../records/erasures.ts';
+import { membershipOf, rootIn } from '../records/family.ts';
 import { appLedgerOf } from '../records/calls/ledger.ts';
 import { indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { authorRowRemoval } from '../records/people/authors.ts';
@@ -25,17 +24,13 @@ import type { Transaction } from './transaction.ts';
 /** Rows that one step deletes, so that no entry takes long to apply. */
 export const PURGE_STEP_ROWS_MAX = 1000;
 
-/** Metadata that names the first context of a gateway's chat. */
-export const ROOT_FIELD = 'root_context';
-/** No control characters, which mark tenants. Without the flag `u`, it counts as `apply` does. */
-const ROOT = /^[^\0-\x1f\x7f-\x9f]{1,256}$/;
-
 export function purge(tx: Transaction): Reply {
   const { rows, context, header } = tx.existing();
   if (header.status !== 'purged') erase(tx, 'purge');
   const complete = header.status === 'purged' && !hasten(tx) && rows.get('purging', context, '') === undefined;
-  const { root } = tx.existing().header;
-  return { ok: true, type: 'purge', complete, ...(root !== undefined && { root }) };
+  const { root, ownerHash } = tx.existing().header;
+  const isNew = header.status !== 'purged' && tx.has('familyOwners') && (root ?? ownerHash) !== undefined;
+  return { ok: true, type: 'purge', complete, ...(root !== undefined && { root }), ...(ownerHash !== undefined && { ownerHash }), ...(isNew && { isNew }) };
 }
 
 export function cancelCopy(tx: Transaction): Reply {
@@ -85,12 +80,6 @@ export function indexedConfig(rows: Rows, context: string): ContextConfig | null
   return decodeConfig(rows.get('config', context, ''));
 }
 
-/** Clients write metadata, and anything but an id could name a context of another tenant. */
-function rootIn(config: ContextConfig | null): { root: string } | null {
-  const root = config && asObject(parseOr(textOf(config.metadataText), null))[ROOT_FIELD];
-  return typeof root === 'string' && ROOT.test(root) && root.isWellFormed() ? { root } : null;
-}
-
 /** Ends the context. Nobody waits for the cleanup after an `expiry`. */
 export function erase(tx: Transaction, cause: 'purge' | 'expiry', format = tx.format): void {
   const { rows, context, header: before, stampMs } = tx.existing();
@@ -107,7 +96,7 @@ export function erase(tx: Transaction, cause: 'purge' | 'expiry', format = tx.fo
   // Somebody waits for an erasure of messages, or for the id of an unfinished copy.
   const isAwaited = cause === 'purge' || before.erasing || before.status === 'copying';
   const stage = isAwaited || !hasRule(format, 'stagedRetention') ? 'purging' : 'expired';
-  const family = hasRule(format, 'purgedFamily') && rootIn(labels);
+  const family = labels !== null && (hasRule(format, 'familyOwners') ? membershipOf(context, before, labels) : hasRule(format, 'purgedFamily') && rootIn(labels));
   const departures = hasRule(format, 'departures') && { notesDepartures: true };
   tx.write([
     { table: 'config', context, key: '', value: null },

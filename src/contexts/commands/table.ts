@@ -38,7 +38,7 @@ import { abortCooling, beginCooling, cool, OUTDATED, sweep, thaw } from './archi
 import { runsCold, thawFirst, thawUnless } from './archive/cooling.ts';
 import { emptyIfLost, LOSS_DONE, markLost, salvage } from './archive/losses.ts';
 import { attach, referToFiles } from './attach.ts';
-import { beginCall, endCall } from './calls.ts';
+import { beginCall, endCall, markLast } from './calls.ts';
 import { claim, compact } from './compact.ts';
 import { billDroppedCalls, dropMarks, endOpenCalls } from './consequences/effects-on-calls.ts';
 import { eraseCopies, recordClosedCall } from './consequences/effects-on-calls.ts';
@@ -46,6 +46,7 @@ import { reportToFeed } from './consequences/feed-events.ts';
 import { keepPlaceInListings, listForArchive, writeHeader } from './consequences/header.ts';
 import { stopWithdrawnDrafts } from './consequences/withdrawn-questions.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
+import { eraseCopied } from './erase-copied.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
 import { eraseContributions } from './people/erase-contributions.ts';
@@ -285,6 +286,8 @@ const COMMANDS: { readonly [T in Command['type']]: Row<CommandOf<T> & Command> }
     followedBy: [...WRITE, stopWithdrawnDrafts],
     hasContent: true,
   },
+  /** Lets a later request find the context by a provider's summary of it. */
+  mark: { kind: 'simple', cold: thawFirst, needs: ACTIVE, run: markLast, followedBy: SIMPLE },
   /** As `usage`, and stores the call. A call was paid for even if its context is tombstoned. */
   model_call: {
     kind: 'simple',
@@ -365,6 +368,14 @@ const COMMANDS: { readonly [T in Command['type']]: Row<CommandOf<T> & Command> }
     run: eraseContributions,
     followedBy: [...WRITE, ...ERASURE, stopWithdrawnDrafts],
     hasContent: true,
+  },
+  /** Erases copies of a message, also in a tombstoned context. Runs an erasing `edit` for each. */
+  erase_copied: {
+    kind: 'compound',
+    cold: thawFirst,
+    needs: VISIBLE,
+    run: eraseCopied,
+    followedBy: WRITE,
   },
   /** Replaces or deletes rows of erased messages. */
   erase_rows: {

@@ -309,6 +309,10 @@ const COMMANDS = {
   undo_erasure: record({ digest: STRING, upToMs: UINT, kept: list(PAST_ERASURE) }),
   /** Erases her edits and votes in one message. The fields are those of window/contributed.ts. Needs CHOICE_FORMAT. */
   erase_contributions: record({ person: STRING, seq: UINT, numbers: list(UINT), earlier: UINT_OR_NONE, files: list(STRING) }),
+  /** Erases copies of a message that a caller erases. Needs CHOICE_FORMAT. */
+  erase_copied: record({ seqs: list(UINT) }),
+  /** Indexes the context's last message by a further mark (answer-marks.ts). Needs CHOICE_FORMAT. */
+  mark: record({ mark: STRING }),
 } as const;
 
 /** The request behind a client's command. Only a cluster in POSITION_FORMAT gets it, whatever the command's own format. */

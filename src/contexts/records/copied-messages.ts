@@ -3,7 +3,8 @@ import type { ContextHeader } from './context-record.ts';
 import type { MessageRow } from './message.ts';
 
 /**
- * Metadata field that the gateway sets to true on a message that it has already stored elsewhere.
+ * Metadata field that the gateway sets to true on a message that it has already stored elsewhere,
+ * and on a context that it makes for a family (family.ts).
  */
 export const COPY_FIELD = 'fastpaca_copy';
 

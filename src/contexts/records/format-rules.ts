@@ -171,6 +171,8 @@ const FIRST_FORMAT = {
   boundedReports: CHOICE_FORMAT,
   /** Rows store who has edited, voted or set metadata, for her erasure (people/contributions.ts). */
   contributions: CHOICE_FORMAT,
+  /** A purged header keeps a hash of its owner (family.ts), and `erase_copied` and `mark` exist. */
+  familyOwners: CHOICE_FORMAT,
   /** Cuts keep open calls, directives and an agent's task (src/messages/must-keep.ts). */
   keptByCuts: CHOICE_FORMAT,
   /**

@@ -31,7 +31,9 @@ type DetailedReply =
   | { readonly ok: true; readonly type: 'erase_contributions' }
   | { readonly ok: true; readonly type: 'erase_author'; /** This command has removed her id. */ readonly isDone: boolean }
   | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
-  | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean; /** Of the purged header. */ readonly root?: string }
+  | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean; /** Of the purged header. */ readonly root?: string; readonly ownerHash?: number; /** This command has purged a member of a family. */ readonly isNew?: true }
+  | { readonly ok: true; readonly type: 'mark' }
+  | { readonly ok: true; readonly type: 'erase_copied'; /** Messages that were not erased before. */ readonly count: number }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }
   | { readonly ok: true; readonly type: 'summarise'; /** False: the piece is out of date. */ readonly isStored: boolean }
   | { readonly ok: true; readonly type: 'expire'; readonly purged: boolean }

@@ -9,7 +9,7 @@
  *      it, rewind it by one exchange, or fork it (plan/rewind-or-fork.ts).
  *   3. Otherwise store the whole request in a new conversation.
  *
- * Three requests of one chat, with questions Q and answers A of ordinary length:
+ * Three requests of one user's chat, with questions Q and answers A of ordinary length:
  *
  *   request     lookup                      result                            log of C afterwards
  *   Q1          no answer to look up        rule 3: create C                  Q1 A1
@@ -18,7 +18,8 @@
  *
  * In the third, the user has edited Q2. A regeneration, Q1 A1 Q2 again, replaces A2 in the same
  * way. Had two exchanges followed A1, C would stay as it is, and Q3 would go to a fork of it. The
- * fork names C as its `root_context`: they are one family.
+ * fork names C as its `root_context`: they are one family. Without a user or a session, the third
+ * request could also be a stranger's, so it begins an unrelated conversation (family.ts).
  *
  * The model gets the request's own history, so a missed match costs only a second copy of the
  * messages. For the same reason, a call never waits for another one in its conversation.
@@ -41,10 +42,12 @@ import {
   longestHistoryMatches,
   newestKnown,
   newestRecorded,
+  sharingAnswers,
   type Candidate,
 } from './match-conversation.ts';
 import { AppScope, type Anchored } from './app-scope.ts';
-import { fork, joinFamily, NEAR_MESSAGES, rootOf } from './family.ts';
+import { summarisedIn } from './compacted.ts';
+import { commonFamily, familyOf, fork, NEAR_MESSAGES, sharesOnlyOpening } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { isPlainTurn } from './plain-turn.ts';
@@ -64,6 +67,8 @@ export class AppSearch {
   readonly #messages: readonly SentMessage[];
   readonly #hasher: HistoryHasher;
   readonly #scope: AppScope;
+  /** The family of the conversation that the request has matched, but may fail to continue. */
+  #family: ReturnType<typeof familyOf> | undefined;
 
   /** Throws ApiError invalid_request. */
   constructor(running: RunningCall, app: App) {
@@ -87,6 +92,18 @@ export class AppSearch {
     if (!this.#call.isAside) return yield this.#newInFamily();
     const conversation = this.#scope.conversation(this.#scope.newContextId('aside'));
     yield { kind: 'aside', conversation, info: null, metadata: this.#app.metadata };
+  }
+
+  /** A conversation of the chat whose history the request has, for a call that stores nothing. */
+  async findRelative(): Promise<string | undefined> {
+    const [newest] = this.#hasher.answers;
+    const hits = await this.#scope.lookUpAll();
+    const match = await this.#scope.confirmedMatch(hits);
+    if (match !== null) return match.context;
+    const [equal, other] = newest === undefined ? [] : exactMatches(newest, hits);
+    if (equal !== undefined && other === undefined) return equal.context;
+    const relatives = await this.#relatives();
+    return (await commonFamily(this.#running, relatives)) && relatives[0];
   }
 
   /** Finds the conversation to which a side request, such as for a title, is billed. */
@@ -131,7 +148,7 @@ export class AppSearch {
    * Handles a chat that began before its user signed in: assigns the anonymous conversation to the
    * user, so that erasing the user erases it too. That conversation must be the only one with
    * exactly the request's history, and must end with it. The call itself is still stored in a new
-   * conversation.
+   * conversation, of the same family.
    */
   async #claimAnonymous(): Promise<void> {
     const { owner, from } = this.#call;
@@ -145,8 +162,10 @@ export class AppSearch {
     const hits = await anonymous.lookUpWithChoices(keys);
     const [hit, other] = hits.filter(({ mark }) => keys.includes(mark));
     if (!hit?.isLast || other !== undefined) return;
-    const info = await this.#scope.conversation(hit.context).info();
+    const conversation = this.#scope.conversation(hit.context);
+    const info = await conversation.info();
     if (info?.metadata['user_id'] || info?.retained?.['user_id']) return;
+    this.#family = familyOf({ conversation, info });
     const { store } = this.#running.parts;
     // Without a session, a single matching answer is no proof: it may be a greeting that all
     // visitors get. The claim is then only noted for erasure, and lapses if the conversation goes
@@ -169,6 +188,8 @@ export class AppSearch {
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
       if (found.log.messages.at(-1) !== found.last) continue;
+      if (await this.#mayBeStranger(found)) continue;
+      this.#family = familyOf(found);
       const plan = planAfter(found.log, this.#requestIn(found));
       if (plan.kind === 'write') yield this.#turnIn(found, plan);
     }
@@ -185,14 +206,12 @@ export class AppSearch {
       if (found === null) return;
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
-      // Unrelated chats may share a first answer, such as a cached greeting, so family.ts limits
-      // the branches from it. A request is exempt if it has a session, or a later answer that
-      // the conversation had before a rewind.
+      // A later answer, which the conversation had before a rewind, is shared too.
       const isKnownBranch = match.anchors.some(({ seq }) => seq > found.anchor.seq);
-      const isSameChat = isKnownBranch || 'session_id' in this.#call.owner;
-      const request = this.#requestIn(found);
-      if (!isSameChat && !(await joinFamily(this.#running, found, request)))
+      if (!isKnownBranch && (await this.#mayBeStranger(found)))
         return yield this.#newConversation(this.#messagesFor(null));
+      this.#family = familyOf(found);
+      const request = this.#requestIn(found);
       const drafts = await found.conversation.openDrafts();
       if (isBusy(drafts, this.#call, found.info) || tries > TRIES_MAX)
         return yield this.#newDetached(found);
@@ -200,6 +219,14 @@ export class AppSearch {
       if (plan.kind === 'fork') match = await this.#fork(found, plan.atSeq);
       else yield { ...this.#turnIn(found, plan), replaces: drafts[0] };
     }
+  }
+
+  get #isAnonymous(): boolean {
+    return !('user_id' in this.#call.owner || 'session_id' in this.#call.owner);
+  }
+
+  async #mayBeStranger(found: Anchored): Promise<boolean> {
+    return this.#isAnonymous && sharesOnlyOpening(found, this.#requestIn(found));
   }
 
   /**
@@ -269,7 +296,7 @@ export class AppSearch {
     const marked = flagStored(log, this.#requestIn(found));
     const spoken = marked.some(bareAudioId) ? await conversation.logEnd(2 * COPIED_MAX) : log;
     const messages = withTranscripts(spoken.messages, marked);
-    const metadata = { ...this.#app.metadata, root_context: rootOf(found) };
+    const metadata = { ...this.#app.metadata, ...familyOf(found) };
     if (messages.length <= COPIED_MAX) return this.#newConversation(messages, { metadata });
     const newest = this.#hasher.answers.find(({ end }) => end < messages.length);
     return this.#newConversation(messages.slice(newest?.end), {
@@ -280,20 +307,22 @@ export class AppSearch {
     });
   }
 
-  /**
-   * Rule 3. If the conversations that best match the request's history all belong to one family,
-   * the new conversation joins that family.
-   */
+  /** Rule 3. The new conversation joins the family that has had the request's history. */
   async #newInFamily() {
-    const reads = longestHistoryMatches(this.#hasher.answers, this.#scope.hits).map(
-      async (context) => {
-        const conversation = this.#scope.conversation(context);
-        return rootOf({ conversation, info: await conversation.info() });
-      },
-    );
-    const [root, other] = new Set(await Promise.all(reads));
-    const metadata = { ...this.#app.metadata, root_context: other ? undefined : root };
+    const family = this.#family ?? (await commonFamily(this.#running, await this.#relatives()));
+    const metadata = { ...this.#app.metadata, ...family };
     return this.#newConversation(this.#messagesFor(null), { metadata });
+  }
+
+  /** The conversations that best match the request's history, or that its summary was made of. */
+  async #relatives(): Promise<string[]> {
+    const { answers } = this.#hasher;
+    const { hits } = this.#scope;
+    const summarised = await summarisedIn(this.#running, this.#messages);
+    if (summarised.length > 0) return summarised;
+    // Strangers may share a first answer.
+    const exact = longestHistoryMatches(this.#isAnonymous ? answers.slice(0, -1) : answers, hits);
+    return exact.length > 0 ? exact : sharingAnswers(answers, hits);
   }
 
   /** Plans a new conversation for the messages. A retry reuses that of its first attempt. */

@@ -94,6 +94,19 @@ export function longestHistoryMatches(
   return firstHits(keys, hits).map(({ context }) => context);
 }
 
+/**
+ * Conversations that have two of the request's answers, as after the program has trimmed its
+ * history. A single one may be a stock phrase.
+ */
+export function sharingAnswers(answers: readonly SentAnswer[], hits: readonly MarkHit[]): string[] {
+  const byContext = Map.groupBy(hits, ({ context }) => context);
+  return [...byContext].flatMap(([context, own]) => {
+    const keys = new Set<string | null>(answers.map(({ answerOnly }) => answerOnly));
+    const shared = new Set(own.map(({ mark }) => mark).filter((mark) => keys.has(mark)));
+    return shared.size > 1 ? context : [];
+  });
+}
+
 /** The request's newest answer that the store knows by any fingerprint. */
 export function newestKnown(answers: readonly SentAnswer[], hits: readonly MarkHit[]) {
   return answers.find(

@@ -21,6 +21,7 @@ import { replacerOf } from '../plan/replaceable.ts';
 import { identityOf } from '../plan/retries.ts';
 import { isCallersSideRequest, planCallersTurn, type RoomRequest } from '../plan/rooms.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
+import { familyOfSummary } from './compacted.ts';
 import { fork } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Aside, Findings, Found, PlannedTurn, Replay } from './finding.ts';
@@ -92,9 +93,17 @@ export async function* findNamed(running: RunningCall, context: string): Finding
         return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
       }
       case 'turn':
-        yield decision;
+        yield await inFamily(running, decision);
     }
   }
+}
+
+/** A new conversation that goes on from a provider's summary joins the family of its source. */
+async function inFamily(running: RunningCall, turn: PlannedTurn): Promise<PlannedTurn> {
+  const { destination, owner } = running.call;
+  if (destination.kind !== 'new' || turn.info !== null) return turn;
+  const family = await familyOfSummary(running, turn.messages);
+  return family === undefined ? turn : { ...turn, metadata: { ...owner, ...family } };
 }
 
 /**

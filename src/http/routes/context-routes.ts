@@ -3,16 +3,16 @@ import type { Grant } from '../../access/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { seqsOf } from '../../base/seq-ranges.ts';
 import { FairQueue } from '../../base/fair-queue.ts';
-import { coversContext, scopeWithin } from '../../base/rights.ts';
-import { eraseFamily } from '../../catalog/index.ts';
+import { scopeWithin } from '../../base/rights.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
 import { leftoversTerm, metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
-import { LIST_ORDERS, type IdScope, type Patterns } from '../../queries/index.ts';
+import { LIST_ORDERS, withField, type IdScope, type Patterns } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { FILTERS_MAX } from '../../base/constants.ts';
-import { forbidden, listedPrefix } from '../hooks/rights.ts';
+import { listedPrefix } from '../hooks/rights.ts';
 import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
+import { callerOf, FAMILY } from './family-erasures.ts';
 import { erasureWarning } from './erasure-warning.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, listOf, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, SHARE, WRITE_ERRORS } from './schemas.ts';
@@ -32,7 +32,7 @@ export const LIST_FILTERS = {
 } as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
-  const { store, listing, search, eraser, answers, sender, config } = deps;
+  const { store, listing, search, eraser, answers, sender, config, families } = deps;
 
   const listContexts = operation({
     call: { name: 'listContexts', on: 'prefix', rights: ['read'], lane: 'long' },
@@ -189,7 +189,13 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
 
   const getContext = operation({ call: { name: 'getContext', rights: ['read'] }, summary: 'Read a context', params: CONTEXT, query: FRESHNESS, success: { 200: ref('Context') }, errors: [...READ_ERRORS, 'conflict'] });
   api.get('/contexts/:id', { schema: getContext }, async (request, reply) => {
-    return sender.sendRead(reply, await answers.hold(request, reply, () => store.reads.read(request.params.id, { verb: 'get' }, freshnessOf(request.query))));
+    const { id } = request.params;
+    const freshness = freshnessOf(request.query);
+    return sender.sendRead(reply, await answers.hold(request, reply, async () => {
+      const answer = await store.reads.read(id, { verb: 'get' }, freshness);
+      const isErasing = answer.mayAwaitFamily === true && freshness !== 'stale' && (await families.isErasingElsewhere(id));
+      return isErasing ? { ...answer, body: Buffer.concat([withField(answer.body.subarray(0, -1), 'erasing', 'true'), answer.body.subarray(-1)]) } : answer;
+    }));
   });
 
   const deleteContext = operation({
@@ -201,7 +207,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       purge: { type: 'boolean', default: false, description: 'Erase the content permanently.' },
       keep_id: { type: 'boolean', default: false, description: 'With purge: leave an empty context with the same settings.' },
       if_version: { type: 'integer', minimum: 0, maximum: Number.MAX_SAFE_INTEGER - 1, description: 'With keep_id: answer 409 unless the context is at this version, or was last emptied at it. Such a repetition erases nothing more.' },
-      family: { type: 'boolean', default: false, description: 'With purge: also erase the context in its metadata.root_context, and all that name the same one, or this one if it names none. 403 if some are left that the caller may not erase.' },
+      ...FAMILY,
     },
     success: { 202: { type: 'object', properties: { status: { type: 'string', enum: ['purging'] } }, required: ['status'] }, 204: null },
     errors: [...READ_ERRORS, 'context_tombstoned', 'context_purged', 'conflict', 'archive_unavailable'],
@@ -209,16 +215,11 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   api.delete('/contexts/:id', { schema: deleteContext }, async (request, reply) => {
     const { id } = request.params;
     const { purge, keep_id: keepId, if_version: ifVersion, family } = request.query;
-    const { grant } = request;
     refuseBody(request);
     checkDeletion(request.query);
-    if (family) {
-      const parts = { eraser, purge: (member: string) => store.purge(member), covers: (member: string) => coversContext(grant, member) };
-      const state = await erasures.run(() => deps.clientOf(request), () => eraseFamily(id, parts));
-      if (state === 'uncovered') throw forbidden(grant, 'does not cover the whole family, so only some of its contexts are being erased');
-      if (state === 'purging') return sender.sendValue(reply, 202, { status: 'purging' });
-    } else if (!purge) await store.remove(id);
-    else if (!(await (keepId ? store.clear(id, ifVersion) : store.purge(id))).complete) return sender.sendValue(reply, 202, { status: 'purging' });
+    const caller = callerOf(request, family, deps);
+    if (!purge) await store.remove(id);
+    else if (!(await (keepId ? families.clear(id, ifVersion, caller) : families.purge(id, caller))).complete) return sender.sendValue(reply, 202, { status: 'purging' });
     return sender.sendEmpty(reply, 204);
   });
 
@@ -250,11 +251,10 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
 }
 
 /** Throws ApiError invalid_request. */
-function checkDeletion(query: { purge: boolean; keep_id: boolean; if_version: number | null; family: boolean }): void {
+function checkDeletion(query: { purge: boolean; keep_id: boolean; if_version: number | null; family: boolean | null }): void {
   const { purge, keep_id: keepId, if_version: ifVersion, family } = query;
   if (keepId && !purge) throw invalid('keep_id', 'keep_id=true needs purge=true. Add purge=true to erase all messages and keep the context.');
   if (family && !purge) throw invalid('family', 'family=true needs purge=true. Add purge=true to erase the whole family permanently.');
-  if (family && keepId) throw invalid('family', 'family=true cannot keep ids. Leave out keep_id, or empty each context by itself.');
   if (ifVersion !== null && !keepId) throw invalid('if_version', 'if_version needs purge=true and keep_id=true. Other deletions can be repeated without it.');
 }
 

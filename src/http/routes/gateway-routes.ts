@@ -159,8 +159,14 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   // A compaction or a count of tokens may go on from a stored conversation.
   const { conversation, previous_response_id: previous } = body.fields;
   const namesStored = responses !== null && (conversation || placeOfResponse(previous));
-  const after = namesStored ? turnOf(request, { protocol: responses, body }, deps) : null;
-  if (after === null || after.destination.kind === 'sought') return gateway.passOn(path, call);
+  const compactsInApp = path === '/responses/compact' && call.appName !== undefined;
+  const after =
+    responses !== null && (namesStored || compactsInApp)
+      ? turnOf(request, { protocol: responses, body }, deps)
+      : null;
+  if (after === null) return gateway.passOn(path, call);
+  if (after.destination.kind === 'sought')
+    return gateway.compact(path, { ...call, ...after }, after.destination.app);
   assertRight(request.grant, 'read');
   return gateway.passOnAfter(path, { ...call, ...after }, after.destination.context);
 }

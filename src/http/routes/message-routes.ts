@@ -4,6 +4,7 @@ import { ID_BYTES_MAX, MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseMessagePatch, PATCH_BODY, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines } from '../hooks/rights.ts';
+import { callerOf, FAMILY } from './family-erasures.ts';
 import { LineExports } from './line-exports.ts';
 import { requesterOf, RETRY_AGE, retryAgeOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
@@ -19,7 +20,7 @@ const KEYED_WRITE = {
   ...USER_HEADER,
   'Fastpaca-Retry-Age': { type: 'string', pattern: RETRY_AGE.source, description: 'In a retry: milliseconds since the first attempt. If the context was emptied or restored since, or the user erased, the answer is 409.' },
 } as const;
-const ERASE = { erase: { type: 'boolean', default: false, description: 'Also erase the content from all disks and the archive.' } } as const;
+const ERASE = { erase: { type: 'boolean', default: false, description: 'Also erase the content from all disks and the archive.' }, ...FAMILY } as const;
 const SEQ = { type: 'string', pattern: '^[1-9][0-9]{0,15}$', description: 'Seq of the message.' } as const;
 const MESSAGE_ID = { type: 'string', minLength: 1, maxLength: ID_BYTES_MAX, description: "The client's own id of the message, percent-encoded." } as const;
 /** Slower appends are logged. */
@@ -87,7 +88,11 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: [...WRITE_ERRORS, 'conflict', 'idempotency_conflict', 'message_not_found', 'message_exists', 'archive_unavailable'],
   });
   api.post('/contexts/:id/rewind', { schema: rewindMessages }, async (request, reply) => {
-    const written = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase, retryAgeMs: retryAgeOf(request), from: requesterOf(request) }, () => clientOf(request));
+    const { id } = request.params;
+    const { erase, family } = checkErasure(request.query);
+    const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), retryAgeMs: retryAgeOf(request), from: requesterOf(request) };
+    const body = bodyOf(request);
+    const written = await (erase ? deps.families.rewind(id, { ...options, body }, callerOf(request, family, deps)) : store.rewind(id, body, { ...options, erase }, () => clientOf(request)));
     await sendWritten(deps, reply, written);
     return reply;
   });
@@ -226,9 +231,17 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   });
   api.delete(path, { schema: removeMessage }, async (request, reply) => {
     refuseBody(request);
-    const { body } = await store.removeMessage(request.params.id, nameOf(request.params), { ifVersion: request.query.if_version ?? -1, erase: request.query.erase });
+    const { id } = request.params;
+    const { erase, family } = checkErasure(request.query);
+    const [name, ifVersion] = [nameOf(request.params), request.query.if_version ?? -1];
+    const { body } = await (erase ? deps.families.eraseMessage(id, { ...name, ifVersion }, callerOf(request, family, deps)) : store.removeMessage(id, name, { ifVersion, erase }));
     return sender.send(reply, 200, body);
   });
+}
+
+function checkErasure<Query extends { readonly erase: boolean; readonly family: boolean | null }>(query: Query): Query {
+  if (query.family === true && !query.erase) throw invalid('family', 'family=true needs erase=true. Add erase=true to erase the messages from the whole family permanently.');
+  return query;
 }
 
 function checkSeq(text: string): number {

@@ -278,7 +278,7 @@ export const COMPONENTS: readonly Component[] = [
       },
       retained: { ...closed({ user_id: text, app: text }, []), description: 'The owner and the application, where the metadata does not name them.' },
       shared: { ...flag, description: 'Present if people have written in it, and nobody owns it.' },
-      erasing: { ...flag, description: 'Present while erased messages are being removed from all disks.' },
+      erasing: { ...flag, description: 'Present while erased messages are being removed from all disks. A read of one context also covers the copies of the gateway.' },
       checksum_key: { type: 'string', description: 'Encrypts the checksums of messages that the gateway records. Any erasure in the context deletes it.' },
       imported_seq: { ...count, description: 'Of an imported context: the last message that an import added. The windows of answers up to it are unknown.' },
       forked_from: { ...closed({ id: text, seq: count, version: count }), description: 'Of a fork: the source, its last copied message, and its version then.' },

@@ -13,7 +13,10 @@ import type { Dice } from '../../providers/simulation/dice.ts';
 import { released } from './release.ts';
 
 /** Without the commands that the release cannot decode. */
-export type Type = Exclude<Command['type'], 'note_erasure' | 'undo_erasure' | 'erase_contributions'>;
+export type Type = Exclude<
+  Command['type'],
+  'note_erasure' | 'undo_erasure' | 'erase_contributions' | 'erase_copied' | 'mark'
+>;
 export type Maker = (scene: Scene) => Command;
 
 /** Choices that hold for a whole history, so that rare features meet often in some histories. */

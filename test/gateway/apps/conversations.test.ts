@@ -89,9 +89,9 @@ test('after an erasure, a chat goes on in its own context, not in one with anoth
 });
 
 test('a fork after a regeneration has each message once, and answers a retry', async () => {
-  let history = await ask('gaps', (await chat('gaps', 2)).slice(0, -1), telling('B2'));
-  history = await ask('gaps', [...history.slice(0, -2), user('R2')], telling('C2'));
-  for (const n of [3, 4, 5, 6])
+  let history = await ask('gaps', (await chat('gaps', 3)).slice(0, -1), telling('B2'));
+  history = await ask('gaps', [...history.slice(0, -2), user('R3')], telling('C2'));
+  for (const n of [4, 5, 6, 7])
     history = await ask('gaps', [...history, user(`Q${n}`)], telling(`A${n}`));
   const key = { 'idempotency-key': 'edit' };
   const messages = [...history.slice(0, -4), user('Edited')];

@@ -174,8 +174,9 @@ test('a busy chat gets a copy of up to 32 messages, and above that only the new 
   const copy = await contextOf('busy', [...history, user('32')]);
   const detached = await contextOf('busy', [...history, user('32'), user('33')], 'C');
   await end(telling('Verdict'));
-  assert.deepEqual(await metadataOf(copy), { app: 'busy', root_context: id });
-  assert.deepEqual(await metadataOf(detached), { app: 'busy', root_context: id, continues: id });
+  const family = { app: 'busy', root_context: id, fastpaca_copy: true };
+  assert.deepEqual(await metadataOf(copy), family);
+  assert.deepEqual(await metadataOf(detached), { ...family, continues: id });
   assert.deepEqual(
     [await copiesIn(copy), await copiesIn(detached)],
     [`${'c'.repeat(31)}..`, 'c...'],
@@ -202,7 +203,11 @@ test('a new conversation joins the family that has had its history, unless two h
   const longer = [...history, user('Q2'), assistant(telling('A2')), user('Q3')];
   for (const answer of ['B', 'C']) await contextOf('family', longer, answer);
   const third = await contextOf('family', longer, 'D');
-  assert.deepEqual(await metadataOf(third), { app: 'family', root_context: first });
+  assert.deepEqual(await metadataOf(third), {
+    app: 'family',
+    root_context: first,
+    fastpaca_copy: true,
+  });
   assert.equal(await copiesIn(third), 'cccc..');
 
   for (const answer of ['A1', 'A1']) await contextOf('strangers', [question], answer);
@@ -211,9 +216,10 @@ test('a new conversation joins the family that has had its history, unless two h
   assert.deepEqual(await metadataOf(alone), { app: 'strangers' });
 });
 
-test('the fourth continuation of a first answer is another chat, except within a session', async () => {
+test('each continuation of a first answer is another chat, except with a user or a session', async () => {
   for (const [app, headers, count] of [
-    ['greeting', {}, 2],
+    ['greeting', {}, 4],
+    ['user', { 'fastpaca-user': 'ada' }, 1],
     ['session', { 'fastpaca-session': 's' }, 1],
   ] as const) {
     const history = await ask(app, [user('Q1')], telling('A1'), headers);

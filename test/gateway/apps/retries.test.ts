@@ -8,11 +8,12 @@ import { startApps, telling } from './setup.ts';
 const { model, url, post, ask, contextsOf } = await startApps();
 
 test('a retry replays a rewound answer, but not an erased one', async () => {
-  const history = await ask('a', [user('Q1')], telling('A1'));
+  const session = { 'fastpaca-session': 's' };
+  const history = await ask('a', [user('Q1')], telling('A1'), session);
   const messages = [...history, user('Q2')];
-  const key = { 'idempotency-key': 'k' };
+  const key = { ...session, 'idempotency-key': 'k' };
   await ask('a', messages, telling('A2'), key);
-  await ask('a', [...history, user('A title?')], 'Title');
+  await ask('a', [...history, user('A title?')], 'Title', session);
   const [before, calls] = [await contextsOf('a'), model.seen.length];
   assert.deepEqual(before[0]?.texts, ['Q1', telling('A1'), 'A title?', 'Title']);
 

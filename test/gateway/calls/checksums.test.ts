@@ -4,7 +4,6 @@ import { test } from 'node:test';
 import { RequestReader } from '../../../cli/src/diagnostics/held-messages.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 import { checksumsOf } from '../../../src/gateway/end/sent-checksums.ts';
-import { continuationDigest } from '../../../src/gateway/find/family.ts';
 import type { ItemSums } from '../../../src/messages/item-keys.ts';
 import { call } from '../../support/processes.ts';
 import { startGateway } from './setup.ts';
@@ -16,7 +15,6 @@ const messagesOf = (...texts: string[]) =>
 const LOG = messagesOf('One', 'Two', 'Three');
 const SENT = messagesOf('One', 'Three');
 const OLDER_RECORD = { count: 2, key: 1552866758, digest: 2553195218, sums: 'XtUu0P7h2Zc=' };
-const OLDER_CONTINUATION = '#d731e60f';
 
 const { url } = await startGateway();
 
@@ -51,9 +49,4 @@ test('a record lists only the new items if it extends the one before', () => {
   assert.deepEqual(listed(before), { items: 1, after: before.digest });
   for (const other of [checksumsOf(LOG.slice(0, 2), { keys }), OLDER_RECORD])
     assert.deepEqual(listed(other), { items: 3, after: undefined });
-});
-
-test('a continuation keeps its older digest only where that is counted', () => {
-  assert.equal(continuationDigest(KEY, LOG, [OLDER_CONTINUATION]), OLDER_CONTINUATION);
-  assert.notEqual(continuationDigest(KEY, LOG, []), OLDER_CONTINUATION);
 });

@@ -41,7 +41,6 @@ const PARTS: readonly object[] = [
 const MESSAGE_METADATA = {
   fastpaca: { openai: { id: 'msg_1', status: 'completed' }, openai_agents: { id: 'a' } },
   fastpaca_window: { version: 1, budget_tokens: 100 },
-  fastpaca_ways: { '#a': true },
   unfinished: true,
 };
 /** The members of a receipt that an ordinary answer lacks. */

@@ -82,19 +82,17 @@ appRule('a history that two contexts of a family have stays in it', async (chat)
   assert.deepEqual(await familySizes(chat.name), [4]);
 });
 
-appRule('the fourth way from a first answer begins its own family', async (chat) => {
-  for (const n of [1, 1, 2, 3, 2, 1]) await chat.ask([...OPENING, `Ticket ${n}`], telling(`T${n}`));
-  assert.deepEqual(await familySizes(chat.name), [1]);
-  for (const n of [4, 5]) await chat.ask([...OPENING, `Ticket ${n}`], telling(`T${n}`));
+appRule('each way from a first answer begins its own family', async (chat) => {
+  for (const n of [1, 1, 2, 3]) await chat.ask([...OPENING, `Ticket ${n}`], telling(`T${n}`));
   await chat.ask([...OPENING, 'Ticket 1', telling('T1'), 'Thanks'], 'Bye');
   assert.deepEqual(await familySizes(chat.name), [1, 1, 1]);
 });
 
 appRule('so do ways that arrive at once', async (chat) => {
   const end = await hold(chat, [...OPENING, 'Ticket 1']);
-  await Promise.all([2, 3, 4, 5, 6].map((n) => chat.ask([...OPENING, `Ticket ${n}`], 'Billing')));
+  await Promise.all([2, 3, 4].map((n) => chat.ask([...OPENING, `Ticket ${n}`], 'Billing')));
   await end('Billing');
-  assert.deepEqual(await familySizes(chat.name), [1, 1, 1, 3]);
+  assert.deepEqual(await familySizes(chat.name), [1, 1, 1, 1]);
 });
 
 appRule('a later answer may be continued in any number of ways', async (chat) => {

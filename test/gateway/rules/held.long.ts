@@ -196,10 +196,7 @@ test('equal texts have other checksums in each conversation', async () => {
     await chat.ask(['4711', answer(3), question(4)], answer(4));
     const log = await Array.fromAsync(client.context(id).messages());
     const held = requestNoteOf(log.at(-1) ?? {})?.request.held;
-    return { sums: typeof held === 'object' && held.sums, ways: log[1]?.metadata['fastpaca_ways'] };
+    return typeof held === 'object' && held.sums;
   };
-  const one = await checksums('one');
-  const other = await checksums('other');
-  assert.notDeepEqual(one.ways, other.ways);
-  assert.notEqual(one.sums, other.sums);
+  assert.notEqual(await checksums('one'), await checksums('other'));
 });

@@ -143,7 +143,8 @@ test('family and if_version are refused where they would be ignored', async () =
     {},
     `PUT ~ {} => 201
     DELETE ~?family=true => 400 path: family
-    DELETE ~${FAMILY}&keep_id=true => 400 path: family
+    DELETE ~/messages/1?family=true => 400 path: family
+    POST ~/rewind?family=true {to_seq: 0} => 400 path: family
     DELETE ~?purge=true&if_version=0 => 400 path: if_version
     DELETE ~?purge=true&keep_id=true&if_version=-1 => 400 path: if_version`,
     'refused',

@@ -21,7 +21,11 @@ async function open(t: TestContext) {
       leftovers: [],
     };
   };
-  const { app, store } = await appFor(t, { FASTPACA_JWT_SECRET: SECRET }, { eraser: { erase } });
+  const { app, store } = await appFor(
+    t,
+    { FASTPACA_JWT_SECRET: SECRET },
+    { eraser: { erase, find: async () => assert.fail(), fence: async () => assert.fail() } },
+  );
   const as = async (claims: object) => {
     const token = await jwt({ sub: 'me', scope: 'read write', contexts: '*', ...claims });
     return (method: 'POST' | 'PUT' | 'DELETE', path: string, payload?: object, more = {}) => {

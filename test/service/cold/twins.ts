@@ -7,7 +7,7 @@ import type { Store } from './store.ts';
 
 /** Durations, the progress of jobs, random ids, and what a random key has encrypted. */
 const VARYING =
-  /"(\w+_ms|archived_seq|trimmed_seq|held|fastpaca_ways)":(\{[^}]*\}|[\w.]+)|(?<="checksum_key":")\w+|,"erasing":\w+|gateway-[\w-]{36}/g;
+  /"(\w+_ms|archived_seq|trimmed_seq|held)":(\{[^}]*\}|[\w.]+)|(?<="checksum_key":")\w+|,"erasing":\w+|gateway-[\w-]{36}/g;
 const EXCERPT_CHARS = 300;
 
 export class Twins {

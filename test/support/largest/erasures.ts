@@ -230,6 +230,24 @@ export const ERASED_CONTRIBUTIONS: Case[] = [
   }),
 ];
 
+export const ERASED_COPIES: Case[] = [CHAT, WHOLE].map((conversation) =>
+  on(conversation, 'most messages, in a deleted conversation', async (stage) => {
+    const { lastSeq } = stage.header;
+    const count = Math.min(ERASED_AT_ONCE, lastSeq);
+    stage.run({ type: 'tombstone' });
+    await stage.measure({ type: 'erase_copied', seqs: times(count, (i) => lastSeq - i) });
+    assert.deepEqual([stage.header.status, stage.header.erasing], ['tombstoned', true]);
+  }),
+);
+
+export const MARKS: Case[] = [
+  on(CHAT, 'after a full ring', async (stage) => {
+    for (let i = 0; i < 10; i++) stage.run({ type: 'mark', mark: `earlier ${i}` });
+    await stage.measure({ type: 'mark', mark: 'newest' });
+    assert.notEqual(stage.rows.get('mark', '', 'newest'), undefined);
+  }),
+];
+
 export const FENCES: Case[] = [
   on(CHAT, 'after 5,000 erasures in a day', async (stage) => {
     for (let i = 0; i < stage.most(5000); i++)

@@ -82,6 +82,8 @@ const LARGEST: Readonly<Record<Command['type'], readonly Case[]>> = {
   clear: erasures.CLEARS,
   erase_rows: erasures.ERASED_ROWS,
   erase_done: erasures.COMPLETE_ERASURES,
+  erase_copied: erasures.ERASED_COPIES,
+  mark: erasures.MARKS,
   erase_author: erasures.ERASED_AUTHORS,
   erase_contributions: erasures.ERASED_CONTRIBUTIONS,
   fence: erasures.FENCES,

@@ -225,13 +225,13 @@ class AsyncClient:
         purge: bool = False,
         keep_id: bool = False,
         if_version: int | None = None,
-        family: bool = False,
+        family: bool | None = None,
     ) -> bool:
         """Deletes a context: it can be read, but not changed. ``purge`` erases it from all disks: repeat the call
         until it returns True. ``keep_id`` leaves an empty context, with ``if_version`` only at that version.
-        ``family`` also purges the other contexts of the gateway's conversation."""
+        A purge covers the gateway's copies that have the same owner: with ``family=True`` all, with ``False`` none."""
         path = context_path(context_id)
-        query = {"purge": purge, "keep_id": keep_id, "if_version": if_version, "family": family or None}
+        query = {"purge": purge, "keep_id": keep_id, "if_version": if_version, "family": family}
         # A second attempt with keep_id would also erase what came since.
         with_kept_id: Repeat = "never" if if_version is None else "guarded"
         repeat = with_kept_id if keep_id else "always"

@@ -187,13 +187,21 @@ class AsyncContext:
         path = f"{self._path}{_message_path(message)}/metadata"
         return await self._transport.send("PATCH", path, body={"metadata": metadata})
 
-    async def remove(self, message: int | str, *, if_version: int | None = None, erase: bool | None = None) -> Version:
-        """Removes one message. ``erase``: from all disks and the archive too."""
+    async def remove(
+        self,
+        message: int | str,
+        *,
+        if_version: int | None = None,
+        erase: bool | None = None,
+        family: bool | None = None,
+    ) -> Version:
+        """Removes one message. ``erase``: from all disks, the archive and the gateway's copies too. ``family``: as in
+        ``delete_context``."""
         try:
             return await self._transport.send(
                 "DELETE",
                 self._path + _message_path(message),
-                query={"if_version": if_version, "erase": erase},
+                query={"if_version": if_version, "erase": erase, "family": family},
                 repeat="guarded",
             )
         except FastpacaError as error:
@@ -209,14 +217,14 @@ class AsyncContext:
         *,
         if_version: int | None = None,
         erase: bool | None = None,
+        family: bool | None = None,
         idempotency_key: str | None = None,
         window: WindowRequest | None = None,
     ) -> AppendedList:
         """Takes back all messages after ``to_seq`` and appends others, in one step."""
         body = {"to_seq": to_seq, "messages": list(messages), **given(if_version=if_version, window=window)}
-        return await write(
-            self._transport, f"{self._path}/rewind", body, query={"erase": erase}, headers=keyed(idempotency_key)
-        )
+        query = {"erase": erase, "family": family}
+        return await write(self._transport, f"{self._path}/rewind", body, query=query, headers=keyed(idempotency_key))
 
     async def fork(
         self, new_id: str, *, at_seq: int | None = None, metadata: Mapping[str, Any] | None = None

@@ -184,7 +184,7 @@ function noteLeftovers(tx: Transaction, step: Step, isDone: boolean): void {
  * Puts the stored header's `erasedVersion` in a `rows_needed` refusal. The refusal discards the
  * transaction's earlier steps, and `restore_messages` ignores rows fetched for any other value.
  */
-function asOf({ erasedVersion }: ContextHeader, refusal: Refusal): Reply {
+export function asOf({ erasedVersion }: ContextHeader, refusal: Refusal): Reply {
   return refusal.code === 'rows_needed' ? { ...refusal, erasedVersion } : refusal;
 }
 

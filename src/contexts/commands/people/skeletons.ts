@@ -28,6 +28,7 @@ const KEPT_BY: Partial<Record<Command['type'], Keeps>> = {
   append: 'author',
   draft_finish: 'author',
   erase_contributions: 'author',
+  erase_copied: 'author',
   erase_author: 'kind',
 };
 

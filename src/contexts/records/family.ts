@@ -1,0 +1,76 @@
+/**
+ * A context's place in a family. A family holds one chat: its first context, the root, and the
+ * copies that the gateway has made of it. A copy names the root in its metadata.
+ */
+import { textOf } from '../../base/codec.ts';
+import { asObject, parseOr } from '../../base/json.ts';
+import type { ContextHeader } from './context-record.ts';
+import { COPY_FIELD } from './copied-messages.ts';
+import { hashOf } from './metadata-index.ts';
+import { APP_FIELD, isShared, ownershipOf, type Labels } from './people/ownership.ts';
+import { plainId } from './tenants.ts';
+
+/** Metadata that names the first context of a gateway's chat. */
+export const ROOT_FIELD = 'root_context';
+/** No control characters, which mark tenants. Without the flag `u`, it counts as `apply` does. */
+// oxlint-disable-next-line no-control-regex
+const ROOT = /^[^\0-\x1f\x7f-\x9f]{1,256}$/;
+const NO_OWNER = 0;
+const OWNER_HASHES = 0xffff;
+
+export interface Membership {
+  /** Absent for a root. */
+  readonly root?: string;
+  /**
+   * Equal for the members that have the same owner. Its 16 bits are too few to identify a person,
+   * so a purged header may keep it. Absent if the context's erasure covers no others by default.
+   */
+  readonly ownerHash?: number;
+}
+
+/** Undefined for a context that is no chat of the gateway, and so has no copies. */
+export function membershipOf(
+  context: string,
+  header: ContextHeader,
+  labels: Labels,
+  metadata = metadataOf(labels),
+): Membership | undefined {
+  const isLabelled = metadata[COPY_FIELD] === true;
+  // Up to 0.5.0, a fork that a program asked for inherited the field. The program chose its id.
+  const isProgramsFork = header.forkedFrom !== null && header.hasOwnId !== true && !isLabelled;
+  const root = isProgramsFork ? undefined : rootAmong(metadata);
+  const hadTurn = header.tasksSince !== undefined;
+  const isImportedChat = header.imported !== undefined && APP_FIELD in metadata;
+  if (root === undefined && !hadTurn && !isImportedChat) return undefined;
+
+  const place = root === undefined ? {} : { root };
+  const ownership = ownershipOf(labels);
+  if (ownership.owner !== '') {
+    const hash = hashOf(JSON.stringify([root ?? plainId(context), ownership.owner]));
+    return { ...place, ownerHash: 1 + (hash % OWNER_HASHES) };
+  }
+  // Up to 0.5.0, copies had no label, and strangers who shared a greeting could join one family.
+  const mayBeStranger = root !== undefined && !isLabelled;
+  return mayBeStranger || isShared(ownership) ? place : { ...place, ownerHash: NO_OWNER };
+}
+
+/** The root that the metadata names. */
+export function rootIn(labels: Labels): Membership {
+  const root = rootAmong(metadataOf(labels));
+  return root === undefined ? {} : { root };
+}
+
+/** The fields that make a copy a member of its family; none for any other context. */
+export function familyFieldsOf(labels: Labels): Record<string, unknown> {
+  const { [ROOT_FIELD]: root, [COPY_FIELD]: label } = metadataOf(labels);
+  return root !== undefined && label === true ? { [ROOT_FIELD]: root, [COPY_FIELD]: true } : {};
+}
+
+/** Clients write metadata, and anything but an id could name a context of another tenant. */
+function rootAmong({ [ROOT_FIELD]: root }: Record<string, unknown>): string | undefined {
+  return typeof root === 'string' && ROOT.test(root) && root.isWellFormed() ? root : undefined;
+}
+
+function metadataOf({ metadataText }: Labels) {
+  return asObject(parseOr(textOf(metadataText), null));
+}

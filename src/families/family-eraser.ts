@@ -1,0 +1,265 @@
+/**
+ * Erasures by id, with the family. Each has reached all members before it resolves, so it completes
+ * without the caller and without this node. One that fails halfway is continued by its repetition:
+ *
+ *   a purge     takes the named context first. Its header keeps the root and a hash of the owner.
+ *   any other   takes the named context last, because only its messages tell what to erase.
+ */
+import { ApiError, nullIfUnreadable, nullOn } from '../base/errors.ts';
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
+import { slices } from '../base/time-slices.ts';
+import { invalid } from '../base/validation.ts';
+import type { MessageName } from '../ingest/index.ts';
+import type { ContextInfo } from '../queries/index.ts';
+import type { ContextService, Written } from '../service/index.ts';
+import { Family, type Extent, type FamilyParts, type Member } from './members.ts';
+import { addEntry, Originals, type Entry } from './same-message.ts';
+
+/** Each reads all groups, as a listing does. */
+const QUEUE = {
+  what: 'erasures of families',
+  running: 32,
+  runningPerClient: 16,
+  waiting: 2048,
+  waitingPerClient: 1024,
+};
+const PAGE_MESSAGES = 256;
+
+interface Caller extends Extent {
+  readonly client: ClientName;
+  /** The error for a caller who may not erase all members. `remark` says what has happened. */
+  readonly forbidden: (remark: string) => ApiError;
+}
+
+interface Progress {
+  /** Nothing is left on any replica. */
+  readonly complete: boolean;
+}
+
+interface MessageErasure<T> {
+  /** The caller's messages in the log. */
+  readonly targetsIn: (log: readonly Entry[]) => Entry[];
+  /** The caller's command has `if_version`, so nothing else may change its context first. */
+  readonly isConditional: boolean;
+  readonly run: (targets: readonly Entry[]) => Promise<T>;
+}
+
+interface Chat {
+  readonly id: string;
+  readonly info: ContextInfo;
+  readonly family: Family;
+}
+
+type RewindOptions = Omit<Parameters<ContextService['rewind']>[2], 'erase'>;
+
+const isGone = nullOn('context_not_found', 'context_purged');
+
+/** All methods throw ApiError. */
+export class FamilyEraser {
+  readonly #parts: FamilyParts;
+  readonly #queue = new FairQueue(QUEUE);
+
+  constructor(parts: FamilyParts) {
+    this.#parts = parts;
+  }
+
+  async purge(id: string, caller: Caller): Promise<Progress> {
+    const { store } = this.#parts;
+    const named = await store.purge(id);
+    const family = new Family(this.#parts, { id, ...named }, caller);
+    if (family.isAlone) return named;
+    return this.#queue.run(caller.client, async () => {
+      const pending = new Set<string>();
+      const purge = async (member: Member): Promise<boolean> => {
+        const reply = await store.purge(member.id).catch(isGone);
+        if (reply?.complete === false) pending.add(member.id);
+        return member.info !== null || reply?.isNew === true;
+      };
+      // The last call sets a fence too, because the first may have failed before its own.
+      const members = await family.sweep(purge, named.isNew === true || named.complete);
+      if (members.hasUncovered) throw caller.forbidden(PARTLY);
+      const mayBeComplete = named.complete && pending.size === 0 && !members.isPurging;
+      const isExpiring =
+        (mayBeComplete || named.isNew === true) &&
+        (await family.members({ withExpired: true })).isPurging;
+      return { complete: mayBeComplete && !isExpiring };
+    });
+  }
+
+  /** Empties every member. Only an active context can be emptied, so the others are purged. */
+  async clear(id: string, ifVersion: number | null, caller: Caller): Promise<Progress> {
+    const { store } = this.#parts;
+    const chat = await this.#chatOf(id, caller);
+    if (chat === null || chat.family.isAlone) return store.clear(id, ifVersion);
+    const { info, family } = chat;
+    // A repetition, or a conflict.
+    if (ifVersion !== null && ifVersion !== info.version) {
+      const { complete } = await store.clear(id, ifVersion);
+      return { complete: complete && !(await isErasing(family)) };
+    }
+    return this.#queue.run(caller.client, async () => {
+      if ((await family.members()).hasUncovered) throw caller.forbidden(NOT_AT_ALL);
+      const seen = new Set<string>();
+      const clear = async (member: Member): Promise<boolean> => {
+        if (seen.has(member.id)) return false;
+        seen.add(member.id);
+        if (member.info === null || member.info.isDeleted === true) {
+          const reply = await store.purge(member.id).catch(isGone);
+          return reply?.isNew === true;
+        }
+        const reply = await store.clear(member.id).catch(isGone);
+        return reply?.complete === false && member.info.erasing !== true;
+      };
+      await family.sweep(clear, false);
+      const { complete } = await store.clear(id, ifVersion);
+      await family.sweep(clear, !complete && info.erasing !== true);
+      return { complete: complete && !(await isErasing(family)) };
+    });
+  }
+
+  /** `ifVersion`: -1 for none. `body`: the answer. */
+  async eraseMessage(
+    id: string,
+    { ifVersion, ...name }: MessageName & { readonly ifVersion: number },
+    caller: Caller,
+  ): Promise<{ body: string }> {
+    const erase = (message: MessageName) =>
+      this.#parts.store.removeMessage(id, message, { ifVersion, erase: true });
+    const chat = await this.#chatOf(id, caller);
+    const isConditional = ifVersion !== -1;
+    if (chat === null || (isConditional && ifVersion !== chat.info.version)) return erase(name);
+    const isNamed = (entry: Entry): boolean =>
+      name.seq === 0
+        ? entry.id === name.id && entry.removedAt === undefined
+        : entry.seq === name.seq;
+    return this.#eraseMessages(chat, caller, {
+      targetsIn: (log) => log.filter(isNamed),
+      isConditional,
+      run: ([target]) => erase(target === undefined ? name : { seq: target.seq, id: '' }),
+    });
+  }
+
+  /** A rewind that erases what it takes back. */
+  async rewind(
+    id: string,
+    { body, ...options }: RewindOptions & { readonly body: Buffer },
+    caller: Caller,
+  ): Promise<Written> {
+    const { store } = this.#parts;
+    const run = () => store.rewind(id, body, { ...options, erase: true }, caller.client);
+    const chat = await this.#chatOf(id, caller);
+    const rewind = chat && (await store.checkRewind(id, body, options, caller.client));
+    if (chat === null || rewind === null) return run();
+    return this.#eraseMessages(chat, caller, {
+      targetsIn: (log) => log.filter(({ seq }) => seq > rewind.toSeq),
+      isConditional: rewind.isConditional,
+      run,
+    });
+  }
+
+  /** Whether another member with the context's owner is being erased. True if that is not known. */
+  async isErasingElsewhere(id: string): Promise<boolean> {
+    const check = async () => {
+      const { family } = await this.#parts.store.typed.info(id, 'linearizable');
+      const extent = { family: null, covers: () => true };
+      return isErasing(new Family(this.#parts, { id, ...family }, extent));
+    };
+    return check().catch((error: unknown) => {
+      if (error instanceof ApiError) return true;
+      throw error;
+    });
+  }
+
+  /** Null if the erasure concerns only what its own command takes, or if that command must fail. */
+  async #chatOf(id: string, caller: Caller): Promise<Chat | null> {
+    const { store } = this.#parts;
+    if (!store.erasesFamilies) {
+      if (caller.family !== true) return null;
+      throw invalid(
+        'family',
+        'Until all nodes are upgraded, family=true works only for a purge without keep_id.',
+      );
+    }
+    const info = await store.typed.info(id, 'linearizable').catch(nullOn('context_not_found'));
+    if (info === null || info.isDeleted === true) return null;
+    if (info.family === undefined && caller.family !== true) return null;
+    return { id, info, family: new Family(this.#parts, { id, ...info.family }, caller) };
+  }
+
+  #eraseMessages<T>(chat: Chat, caller: Caller, erasure: MessageErasure<T>): Promise<T> {
+    const { store } = this.#parts;
+    const { id, family } = chat;
+    return this.#queue.run(caller.client, async () => {
+      const { others, hasUncovered } = await family.members();
+      if (hasUncovered) throw caller.forbidden(NOT_AT_ALL);
+      const reading = this.#logOf(id, caller.client);
+      // With family=false, an archive that is down or has lost messages must not stop an erasure.
+      const log = await (caller.family === false ? reading.catch(nullIfUnreadable) : reading);
+      const targets = erasure.targetsIn(log ?? []);
+      if (log === null || targets.length === 0) return erasure.run(targets);
+
+      const originals = new Originals(log, targets);
+      const logs = new Map<string, readonly Entry[]>();
+      for (const member of others) {
+        if (member.info === null) continue;
+        const own = (await this.#logOf(member.id, caller.client).catch(isGone)) ?? [];
+        originals.copiesIn(own);
+        logs.set(member.id, own);
+      }
+      const erase = this.#copyEraser(originals, logs, caller.client);
+      if (others.length > 0) await family.sweep(erase, false);
+      const own = originals.seqsIn(log);
+      if (!erasure.isConditional) await store.eraseCopied(id, own);
+      const result = await erasure.run(targets);
+      if (erasure.isConditional) await store.eraseCopied(id, own);
+      await family.sweep(erase, true);
+      return result;
+    });
+  }
+
+  /**
+   * Returns the function that erases a member's copies. It judges each message once: after an
+   * erasure, the messages that stay have other neighbours. `logs`: those that were read already.
+   */
+  #copyEraser(originals: Originals, logs: Map<string, readonly Entry[]>, client: ClientName) {
+    const { store } = this.#parts;
+    const judged = new Map<string, number>();
+    return async ({ id, info }: Member): Promise<boolean> => {
+      if (info === null) return store.cancelCopy(id);
+      const lastSeq = judged.get(id) ?? 0;
+      if (info.last_seq <= lastSeq) return false;
+      const known = logs.get(id);
+      logs.delete(id);
+      const isCurrent = known?.at(-1)?.seq === info.last_seq;
+      const log = isCurrent ? known : ((await this.#logOf(id, client).catch(isGone)) ?? []);
+      judged.set(id, log.at(-1)?.seq ?? 0);
+      const seqs = originals.seqsIn(log).filter((seq) => seq > lastSeq);
+      return ((await store.eraseCopied(id, seqs).catch(isGone)) ?? 0) > 0;
+    };
+  }
+
+  /** All messages, with the removed ones. */
+  async #logOf(id: string, client: ClientName): Promise<Entry[]> {
+    const log: Entry[] = [];
+    const reading = { freshness: 'linearizable', client } as const;
+    for (let fromSeq: number | null = 1; fromSeq !== null;) {
+      const range = { fromSeq, limit: PAGE_MESSAGES, files: 'links', all: true } as const;
+      const page = await this.#parts.store.typed.page(id, range, reading);
+      for (const message of page.messages) {
+        if (slices.isOver) await slices.next(client());
+        addEntry(log, message);
+      }
+      fromSeq = page.nextSeq;
+    }
+    return log;
+  }
+}
+
+const PARTLY = 'does not cover the whole family, so only some of its contexts are being erased';
+const NOT_AT_ALL =
+  'does not cover the whole family, so nothing was erased. Add family=false to erase only in this context';
+
+async function isErasing(family: Family): Promise<boolean> {
+  const { others, isPurging } = await family.members();
+  return isPurging || others.some(({ info }) => info?.erasing === true);
+}

@@ -1,0 +1,141 @@
+/** Finds the members of a family that an erasure covers, and keeps late copies from joining it. */
+import { ApiError, nullOn } from '../base/errors.ts';
+import { inTurns } from '../base/in-turns.ts';
+import { invalid } from '../base/validation.ts';
+import type { BulkEraser } from '../catalog/index.ts';
+import { metadataTerm, plainId, ROOT_FIELD, storedId, tenantOf } from '../contexts/index.ts';
+import type { Membership } from '../contexts/index.ts';
+import type { ContextInfo } from '../queries/index.ts';
+import type { ContextService } from '../service/index.ts';
+
+const AT_ONCE = 16;
+/** Each round is followed by a fence, so only requests that began later can need a further one. */
+const ROUNDS_MAX = 8;
+
+export interface FamilyParts {
+  readonly store: ContextService;
+  readonly eraser: Pick<BulkEraser, 'find' | 'fence'>;
+}
+
+/** How far a caller's erasure reaches. */
+export interface Extent {
+  /** True: all members. False: none. Null: those with the same owner. */
+  readonly family: boolean | null;
+  /** Whether the caller may erase the context with this id, which has no tenant in it. */
+  readonly covers: (id: string) => boolean;
+}
+
+export interface Member {
+  readonly id: string;
+  /** Null if readers do not find it: it is still being copied, or it is a root that is gone. */
+  readonly info: ContextInfo | null;
+}
+
+export interface Members {
+  /** Without the context that the caller has named. */
+  readonly others: readonly Member[];
+  /** There are further members, which the caller may not erase. */
+  readonly hasUncovered: boolean;
+  /** A replica or the archive may still have rows of a purged copy. */
+  readonly isPurging: boolean;
+}
+
+const NONE: Members = { others: [], hasUncovered: false, isPurging: false };
+
+/** The family of one context. All methods throw ApiError. */
+export class Family {
+  readonly #parts: FamilyParts;
+  readonly #named: Membership & { readonly id: string };
+  readonly #extent: Extent;
+  readonly #root: string;
+
+  constructor(parts: FamilyParts, named: Membership & { readonly id: string }, extent: Extent) {
+    this.#parts = parts;
+    this.#named = named;
+    this.#extent = extent;
+    this.#root = named.root ?? plainId(named.id);
+  }
+
+  /** Whether the erasure covers only the context that it names. */
+  get isAlone(): boolean {
+    return !(this.#extent.family ?? this.#named.ownerHash !== undefined);
+  }
+
+  /** `withExpired`: expired copies count as purging, and their cleanup begins now. */
+  async members({ withExpired = false } = {}): Promise<Members> {
+    if (this.isAlone) return NONE;
+    const { store, eraser } = this.#parts;
+    const tenant = tenantOf(this.#named.id);
+    const filter = this.#filter();
+    const found = filter && (await eraser.find(tenant, filter, { withExpired }));
+    const root = storedId(tenant, this.#root);
+    const ids = new Set([root, ...(found?.ids ?? [])]);
+    ids.delete(this.#named.id);
+    const all: Member[] = [];
+    await inTurns([...ids], AT_ONCE, async (id) => {
+      const info = await store.typed.info(id, 'linearizable').catch(nullOn('context_not_found'));
+      if (info === null || id === root ? this.#hasOwnerOf(info) : this.#hasCopy(info))
+        all.push({ id, info });
+    });
+    const others = all.filter(({ id }) => this.#extent.covers(plainId(id)));
+    const hasUncovered = all.some(
+      (member) => !others.includes(member) && (member.info !== null || member.id !== root),
+    );
+    return { others, hasUncovered, isPurging: found?.isPurging === true };
+  }
+
+  /**
+   * Runs `erase` on each member, also on those that are being made. A request may have read a member
+   * before its erasure, and store the copy after it. So a fence follows each round that has erased
+   * something, and the members are listed again. Resolves to the last list.
+   *
+   * `erase` resolves to true if it has erased something. `hasErased`: the caller has just done so.
+   */
+  async sweep(erase: (member: Member) => Promise<boolean>, hasErased: boolean): Promise<Members> {
+    let needsFence = hasErased;
+    for (let round = 0; round < ROUNDS_MAX; round++) {
+      const members = await this.members();
+      await inTurns(members.others, AT_ONCE, async (member) => {
+        if (await erase(member)) needsFence = true;
+      });
+      if (!needsFence || this.isAlone) return members;
+      await this.#fence();
+      needsFence = false;
+    }
+    throw new ApiError(
+      'timeout',
+      'A program keeps copying this conversation, so its erasure is incomplete. Stop the program, and repeat the call.',
+      { outcome: 'unknown' },
+    );
+  }
+
+  /** A caller who may not erase the root must not fail the calls of its other members. */
+  async #fence(): Promise<void> {
+    const filter = this.#filter();
+    if (filter !== null && this.#extent.covers(this.#root))
+      await this.#parts.eraser.fence(tenantOf(this.#named.id), filter);
+  }
+
+  #hasCopy(info: ContextInfo): boolean {
+    // Nodes of 0.5.0 tell no membership.
+    const namesRoot = info.family?.root === this.#root || !this.#parts.store.erasesFamilies;
+    return namesRoot && this.#hasOwnerOf(info);
+  }
+
+  #hasOwnerOf(info: ContextInfo | null): boolean {
+    if (info === null || this.#extent.family === true) return true;
+    return info.family?.ownerHash === this.#named.ownerHash;
+  }
+
+  /** Null if the index cannot have the root's id. The store never chooses such a long one. */
+  #filter() {
+    const tenant = tenantOf(this.#named.id);
+    const term = metadataTerm(ROOT_FIELD, this.#root);
+    if (term !== null) return { prefix: storedId(tenant, ''), terms: [storedId(tenant, term)] };
+    if (this.#extent.family === null) return null;
+    throw invalid(
+      'family',
+      'The id of the first context of this family is too long to find the others. Erase in each member by its id.',
+    );
+  }
+}

@@ -1,0 +1,147 @@
+/**
+ * Decides which messages of a family an erasure takes. Copies have other seqs, and nothing links
+ * them, so they are recognised by their content. A chat may have equal messages, such as "Yes". The
+ * neighbours then tell which of them a copy repeats:
+ *
+ *   named   Q1 A1 Yes A2 [Yes] A3        [Yes] is erased
+ *   copy          Yes A2 [Yes] B3        it follows A2, while the other "Yes" precedes A2
+ */
+import { hash } from 'node:crypto';
+import { itemKey } from '../messages/item-keys.ts';
+import { speakerNamed } from '../messages/roles.ts';
+import { valueKey } from '../messages/turns.ts';
+import { itemsOfMessage } from '../providers/index.ts';
+import type { StoredMessage } from '../service/index.ts';
+
+/** A shorter text may recur by chance, so it counts as a copy only beside an equal neighbour. */
+const TELLING_CHARS = 13;
+const DIGEST_CHARS = 22;
+
+/** A message without its text, so that the logs of a whole family fit into memory. */
+export interface Entry {
+  readonly seq: number;
+  readonly id: string | undefined;
+  readonly insertedAt: string;
+  readonly version: number;
+  /** The version that removed it; undefined while it is current. */
+  removedAt: number | undefined;
+  /** A digest of each content that it has had, oldest first. None if it is erased. */
+  readonly contents: string[];
+  readonly speaker: string;
+  isShort: boolean;
+  /** It has a provider's summary of the messages before it. */
+  isSummary: boolean;
+}
+
+/** Adds a message of a page with `all`, which lists an edited message once for each content. */
+export function addEntry(log: Entry[], message: StoredMessage): void {
+  const { seq, id, version, role, parts } = message;
+  let entry = log.at(-1);
+  if (entry?.seq !== seq) {
+    const fixed = { seq, id, version, insertedAt: message.inserted_at };
+    const speaker = speakerNamed(role);
+    entry = { ...fixed, speaker, removedAt: 0, contents: [], isShort: true, isSummary: false };
+    log.push(entry);
+  }
+  entry.removedAt = message.replaced_at_version;
+  if (message.erased === true) return;
+  const keys = itemsOfMessage(message, { isPlain: true }).map(itemKey);
+  // Reasoning has no key.
+  const text = keys.join('\n') || valueKey(parts);
+  entry.contents.push(hash('sha256', text, 'base64url').slice(0, DIGEST_CHARS));
+  entry.isShort &&= text.replace(/^\w+: /, '').length < TELLING_CHARS;
+  entry.isSummary ||= parts.some(({ type }) => type === 'compaction');
+}
+
+/** The messages that a caller erases in one context, the named one. */
+export class Originals {
+  /** By signature: whether an erased message has it, or else only messages that stay. */
+  readonly #isErased = new Map<string, boolean>();
+  readonly #targets: ReadonlySet<Entry>;
+  /** The earliest time at which an erased message was stored anywhere. */
+  #since: string | undefined;
+
+  constructor(log: readonly Entry[], targets: readonly Entry[]) {
+    this.#targets = new Set(targets);
+    for (const [entry, signatures] of signaturesIn(log)) {
+      const isErased = this.#targets.has(entry);
+      if (!isErased && entry.removedAt !== undefined) continue;
+      for (const signature of signatures)
+        this.#isErased.set(signature, isErased || this.#isErased.get(signature) === true);
+    }
+    this.#noteTimes(targets);
+  }
+
+  /** The copies in a log. The closest signature that the named log has too decides for each. */
+  copiesIn(log: readonly Entry[]): Entry[] {
+    // OpenAI's compaction keeps the user's messages before its summary, without their answers.
+    const answer = log.find(({ speaker }) => speaker === 'assistant');
+    const keptEnd = answer?.isSummary === true ? answer.seq : 0;
+    const copies = [...signaturesIn(log)].flatMap(([entry, signatures]) => {
+      const closest = signatures.find((signature) => this.#isErased.has(signature));
+      const isCopy = closest !== undefined && this.#isErased.get(closest) === true;
+      const mayBeChance = entry.isShort && entry.contents.includes(closest ?? '');
+      const isOwn = mayBeChance && entry.removedAt === undefined && entry.seq > keptEnd;
+      return isCopy && !isOwn ? entry : [];
+    });
+    this.#noteTimes(copies);
+    return copies;
+  }
+
+  /**
+   * The seqs to erase in a log, beside the caller's own: the copies, and the provider's summaries
+   * that may quote them. Call `copiesIn` for all logs first, to find the earliest copy.
+   */
+  seqsIn(log: readonly Entry[]): number[] {
+    const copies = new Set(this.copiesIn(log));
+    const first = log.find((entry) => copies.has(entry) || this.#targets.has(entry));
+    const since = this.#since;
+    const mayQuote = ({ seq, insertedAt }: Entry): boolean => {
+      if (first !== undefined && seq > first.seq) return true;
+      // A log that begins with a summary got it from another member.
+      return since !== undefined && insertedAt > since;
+    };
+    const taken = log.filter((entry) => copies.has(entry) || (entry.isSummary && mayQuote(entry)));
+    return taken.filter((entry) => !this.#targets.has(entry)).map(({ seq }) => seq);
+  }
+
+  #noteTimes(entries: readonly Entry[]): void {
+    for (const { insertedAt } of entries)
+      if (this.#since === undefined || insertedAt < this.#since) this.#since = insertedAt;
+  }
+}
+
+/**
+ * For each message, what another must share to be the same, from the closest match to the loosest:
+ * the whole history up to it, both neighbours, one of them, and only its content. System messages
+ * are no neighbours, because programs change them.
+ */
+function signaturesIn(log: readonly Entry[]): Map<Entry, string[]> {
+  const places = new Map<Entry, { history: string; before: string; after: string }>();
+  /** The messages that were current when the next one was stored. */
+  const line: Entry[] = [];
+  for (const entry of log.filter(({ contents }) => contents.length > 0)) {
+    while ((line.at(-1)?.removedAt ?? Number.MAX_SAFE_INTEGER) <= entry.version) line.pop();
+    const previous = entry.speaker === 'system' ? undefined : line.at(-1);
+    const place = previous && places.get(previous);
+    const before = previous?.contents.at(-1) ?? '';
+    const history = hash('sha256', `${place?.history ?? ''}${before}`, 'base64url');
+    if (place !== undefined) place.after = entry.contents.at(-1) ?? '';
+    places.set(entry, { history, before, after: '' });
+    if (entry.speaker !== 'system') line.push(entry);
+  }
+  const signed = [...places].map(([entry, { history, before, after }]): [Entry, string[]] => {
+    // A trimmed history begins anywhere, so the start of a log is no neighbour of a later message.
+    const isFirst = before === '';
+    const contexts = [
+      ...(isFirst ? [] : [`${history}=`]),
+      ...(after === '' ? [] : [`${before}<>${after}`]),
+      ...(isFirst ? [] : [`${before}<`]),
+      ...(after === '' ? [] : [`>${after}`]),
+      ...(isFirst ? ['<'] : []),
+      '',
+    ];
+    return [entry, contexts.flatMap((context) => entry.contents.map((own) => context + own))];
+  });
+  return new Map(signed);
+}
