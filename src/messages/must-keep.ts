@@ -56,13 +56,17 @@ export function leavesOpen(part: JsonObject): boolean {
   return isAsyncCall(part) || isRunningResult(part) || isContinuedResult(part);
 }
 
-/**
- * The places of the directives in force and of the newest part of each open call, ascending. A
- * message with a result stays together with its call.
- */
+/** Places of messages, ascending. A message with a result stays together with its call. */
+export interface Standing {
+  /** Those in force. */
+  readonly directives: readonly number[];
+  /** The newest part of each. */
+  readonly openCalls: readonly number[];
+}
+
 export function standingMessages(
   messages: Iterable<readonly [number, DirectiveMessage]>,
-): number[] {
+): Standing {
   const open = new Map<string, number>();
   let summary: number[] = [];
   function* noting() {
@@ -78,5 +82,13 @@ export function standingMessages(
     }
   }
   const directives = directivesInForce(noting());
-  return [...new Set([...directives, ...summary, ...open.values()])].toSorted((a, b) => a - b);
+  return {
+    directives: ascending([...directives, ...summary]),
+    openCalls: ascending(open.values()),
+  };
+}
+
+/** Without repetitions. */
+export function ascending(places: Iterable<number>): number[] {
+  return [...new Set(places)].toSorted((a, b) => a - b);
 }

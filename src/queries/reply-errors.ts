@@ -74,6 +74,8 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
       return new ApiError('message_exists', reply.seq === 0 ? `Two messages of this request have the id ${reply.id}.` : `Message ${reply.seq} has the id ${reply.id} already. Use another id. An append with "upsert": true replaces the message.`, { seq: reply.seq });
     case 'message_not_found':
       return messageNotFound(reply.lastSeq);
+    case 'too_many_directives':
+      return new ApiError('invalid_request', `The window has more than ${reply.max} messages that change tools or settings, and no cut may drop them. Nothing was applied. Compact the context with one message for their combined effect, or remove some of them.`);
     case 'message_full':
       return new ApiError('payload_too_large', `With this metadata the message would exceed ${reply.bytesMax} bytes, the limit of FASTPACA_MAX_MESSAGE_BYTES. Nothing was applied.`, { path: 'metadata' });
     case 'image_needed':

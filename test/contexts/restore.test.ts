@@ -199,10 +199,12 @@ test('an erasure that was under way at the backup goes on', () => {
 
 test('a header that an earlier release cannot read is refused until all nodes are upgraded', () => {
   const saved = lively();
-  const step = stepOf(saved, {}, { ...saved.head, copiedSeq: 2 });
+  const { standing: _, ...head } = saved.head;
+  const step = stepOf(saved, {}, { ...head, copiedSeq: 2 });
   const rows = new MemoryRows();
   rows.format = FACTS_FORMAT - 1;
   assert.equal(statusOf(rows, step), 'invalid_command');
   rows.format = FACTS_FORMAT;
+  assert.equal(statusOf(rows, stepOf(saved)), 'invalid_command');
   assert.equal(statusOf(rows, step), 'restored');
 });

@@ -15,7 +15,9 @@ import { removeMessage, replaceMessage, rewind, versionWith } from './edit-messa
 import type { Changed } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseMessage } from './erase-messages.ts';
 import { editAt } from '../records/window-history.ts';
-import { withKeptSince } from '../window/find-kept.ts';
+import { DecidingReader } from '../window/deciding-parts.ts';
+import { KEPT_KIND_MAX } from '../window/find-kept.ts';
+import { withStanding } from '../window/standing-seqs.ts';
 import { isOfModel } from '../window/floor.ts';
 import { withAuthorsOfRewound } from './people/original-authors.ts';
 import { isAnothersKey } from './people/keys-of-others.ts';
@@ -174,7 +176,6 @@ export function edit(tx: Transaction, command: EditStep): Reply {
   if (command.renewal !== undefined) return edit(tx, renewSettings(tx, command));
   const erases = command.erase && message === null;
   if (erases && !canErase(target)) return refuse('erasures_pending');
-  if (message !== null) tx.setHeader(withKeptSince(header, [message], tx.format));
   const change = (): Changed => (message === null ? removeMessage(tx, seq) : replaceMessage(tx, seq, message));
   // Erased content must not be restored first.
   const changed = erases ? tx.ignoringMisses(change) : change();
@@ -184,7 +185,7 @@ export function edit(tx: Transaction, command: EditStep): Reply {
   if (changed === null && !(erases && new Removals(rows, context).versionOf(seq) > 0)) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   if (erases) eraseMessage(tx, seq);
   if (changed === 'content' && !(command.isFollowed === true && tx.has('oneCutPerCommand'))) {
-    const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header });
+    const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header, edited: message });
     return cut.ok ? reply() : cut;
   }
   // A cut may be due, for example after new settings. It waits for the next message.
@@ -219,14 +220,16 @@ export function patchMessage(tx: Transaction, command: CommandOf<'patch_message'
 interface Added {
   /** The header before the command, or after it has changed only metadata. */
   readonly before: ContextHeader;
+  /** The new content of an edited message. */
+  readonly edited?: NewMessage | null;
   /** All messages of the answer; `placed` is empty unless some were there before. */
   readonly answered?: { readonly messages: readonly NewMessage[]; readonly firstVersion: number; readonly placed: readonly Placed[] };
 }
 
-function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered }: Added): Reply {
+function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<'append'>, 'messages' | 'idempotency'>, { before, answered, edited }: Added): Reply {
   const target = tx.target();
   const { rows, context, config, stampMs } = target;
-  const header = withKeptSince(target.header, answered?.messages ?? messages, target.format);
+  const header = withStanding(target, messages, target.header.lastSeq + 1);
   const writes: Write[] = [];
   const growth = new WindowGrowth(header);
   const calls = new CallTracker(rows, target, header.removedCount > 0 ? new Removals(rows, context) : null);
@@ -253,6 +256,7 @@ function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<
   const shrunkBytes = header.rules === undefined ? 0 : (header.rules.shrunkBytes ?? 0) + growth.shrunkBytes;
   const isHeavy = shrunkBytes > SHRUNK_BYTES_STEP;
   const plain = cutIfDue(target, input, { doubtful: growth.doubtful, written: tx.rows, isHeavy });
+  if (isNew && exceedsDirectives(plain, edited ? [edited] : (answered?.messages ?? messages))) return { ok: false, code: 'too_many_directives', max: KEPT_KIND_MAX };
   const isDue = isNew && isRefillDue(target);
   // Late results must leave first: the refill waits for the next append.
   const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, written: tx.rows }) : null;
@@ -296,6 +300,13 @@ function addMessages(tx: Transaction, { messages, idempotency }: Pick<CommandOf<
   tx.emit(windowEvent(context, next, config, needsCompaction(config, before.window.tokens, before)));
   tx.setHeader(next);
   return { ok: true, type: 'append', ...result, replayed: false, ...(seqs.length === 0 ? {} : { seqs, versions }) };
+}
+
+/** No cut may drop a directive. So once it finds too many, only messages that a cut may drop are accepted. */
+function exceedsDirectives(cut: CutWindow | null, written: readonly NewMessage[]): boolean {
+  if ((cut?.directiveCount ?? 0) <= KEPT_KIND_MAX) return false;
+  const reader = new DecidingReader();
+  return written.some((message) => reader.stands(message));
 }
 
 /** CutRecord.fromSeq and toSeq. */

@@ -16,6 +16,7 @@ import type { Write } from '../records/tables.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
+import { withStanding } from '../window/standing-seqs.ts';
 import { RowSource } from '../window/window-items.ts';
 import { inWindow, liveRanges, SPAN_MAX, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
@@ -37,6 +38,7 @@ export function compact(tx: Transaction, command: CommandOf<'compact'>): Reply {
   const held = heldByOther(header.claim, stampMs, claim);
   if (held !== null) return { ok: false, code: 'claim_held', expiresAt: held.expiresAt };
   if (isLost(header.claim, claim)) return { ok: false, code: 'claim_lost', version };
+  tx.setHeader(withStanding(tx.target(), replacement));
   const next = replaceWindow(tx, replacement, keepFromSeq === 0 ? lastSeq + 1 : keepFromSeq);
   // A compaction that leaves too much triggers no other one.
   tx.emit(windowEvent(context, next, config, true));

@@ -22,6 +22,7 @@ import { currentMessage, messageAt, Removals, sharingRow } from '../records/past
 import { countOf, seqsOf, within, withRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import { leftPrompt, type ChangedWindow, type Recount } from '../window/recount.ts';
 import { sumsOf } from '../window/skip-parts.ts';
+import { withStanding } from '../window/standing-seqs.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
 import { isBefore, logPointAt, type LogPoint } from '../records/summary.ts';
 import { changeOf, summaryBefore } from '../window/summary-ranges.ts';
@@ -66,6 +67,8 @@ function hasSameContent(before: NewMessage, message: NewMessage): boolean {
 
 /** Replaces the content of a current message at its place. Without a new id it keeps its own. Contributions are derived unless `given` has them. */
 export function replaceMessage(tx: Transaction, seq: number, given: NewMessage): Changed {
+  const listed = withStanding(tx.target(), [given], seq);
+  if (listed !== tx.header) tx.setHeader(listed);
   const target = tx.target();
   const { rows, context, header, stampMs } = target;
   const found = currentMessage(rows, context, seq);

@@ -22,7 +22,7 @@ import type { Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
-import { withKeptSince } from '../window/find-kept.ts';
+import { withStanding } from '../window/standing-seqs.ts';
 import { readWindow, RowSource } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
@@ -109,7 +109,7 @@ class Copying {
 
   add(row: MessageRow): void {
     if (this.#isCutDue) this.#compact();
-    this.#header = withKeptSince(this.#header, [messageOf(row)], this.#target.format);
+    this.#header = withStanding({ ...this.#target, rows: this.#tx.rows, header: this.#header }, [messageOf(row)], this.#header.lastSeq + 1);
     const { context } = this.#target;
     const { window } = this.#header;
     const lastSeq = this.#header.lastSeq + 1;

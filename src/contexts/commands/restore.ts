@@ -265,7 +265,7 @@ function hasKnownFields(header: ContextHeader, format: number): boolean {
     !hasRule(format, 'restoredTaskOrder')
   )
     return false;
-  return header.keptSince === undefined || hasRule(format, 'keptByCuts');
+  return (header.keptSince ?? header.standing) === undefined || hasRule(format, 'keptByCuts');
 }
 
 function validHeader(header: ContextHeader, format: number): boolean {

@@ -68,6 +68,7 @@ export type Refusal =
   | { readonly ok: false; readonly code: 'draft_conflict'; readonly offset: number }
   | { readonly ok: false; readonly code: 'draft_ended'; readonly reason: DraftEnd; /** First final message; 0: none. */ readonly seq: number }
   | { readonly ok: false; readonly code: 'draft_full' | 'message_full'; readonly bytesMax: number }
+  | { readonly ok: false; readonly code: 'too_many_directives'; readonly max: number }
   /** `open` 0: too many that ended within the last minute. */
   | { readonly ok: false; readonly code: 'too_many_drafts'; readonly open: number }
   /** The requested version is not among those from `from` to `version`. */

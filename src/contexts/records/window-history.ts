@@ -232,12 +232,14 @@ export interface TaskRules {
   readonly hasTaskOrder?: boolean;
   /** See window/find-kept.ts. */
   readonly hasKept?: boolean;
+  /** See window/standing-seqs.ts. Absent: any message may stand. */
+  readonly standing?: readonly number[] | undefined;
 }
 
 /** The rules for the window at `version`; by default, for the next one. */
-export function taskRules({ tasksSince, taskOrderSince, keptSince }: ContextHeader, version = Number.POSITIVE_INFINITY): TaskRules {
+export function taskRules({ tasksSince, taskOrderSince, keptSince, standing }: ContextHeader, version = Number.POSITIVE_INFINITY): TaskRules {
   const holds = (since: number | undefined) => since !== undefined && version >= since;
-  return { keepsTasks: holds(tasksSince), hasTaskOrder: holds(taskOrderSince), hasKept: holds(keptSince) };
+  return { keepsTasks: holds(tasksSince), hasTaskOrder: holds(taskOrderSince), hasKept: holds(keptSince), ...(holds(keptSince) && { standing }) };
 }
 
 function rulesSince({ rules }: ContextHeader): number {

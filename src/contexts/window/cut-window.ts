@@ -79,6 +79,8 @@ export interface CutWindow {
   readonly pinnedTokens?: number;
   /** A limit has dropped units or steps. */
   readonly hasDropped?: boolean;
+  /** Of the directives in force, if the context keeps them. */
+  readonly directiveCount?: number | undefined;
 }
 
 /** The window after the policy, if it is due. Reads every message of the window, and computes the sums from the rows. */
@@ -161,6 +163,7 @@ export function cutWindow(input: CutInput): CutWindow {
     late,
     pinnedTokens: units.pinnedTokens,
     hasDropped: units.hasDropped,
+    directiveCount: first.directiveCount,
   };
 }
 

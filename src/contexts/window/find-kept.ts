@@ -2,86 +2,99 @@
  * Finds the messages of a window that survive every cut, as the floor does (floor.ts): directives
  * and open calls (src/messages/must-keep.ts), and the messages that the model has yet to see.
  *
- * The search reads the whole window. So a context begins it only at `keptSince`: with its first
- * turn of the gateway, or its first directive or open call.
+ * A context begins this search at `keptSince`: with its first turn of the gateway, or its first
+ * directive or open call (standing-seqs.ts).
  */
 import { textOf } from '../../base/codec.ts';
 import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
 import { isDirectiveKind } from '../../messages/directives.ts';
-import { DECIDING_FIELDS, STANDING_TOOL_PART, standingMessages } from '../../messages/must-keep.ts';
-import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
-import type { ContextHeader } from '../records/context-record.ts';
-import { hasRule } from '../records/format-rules.ts';
+import { ascending, leavesOpen, standingMessages } from '../../messages/must-keep.ts';
+import { classifyPart } from '../../messages/tool-parts.ts';
+import { forEachSeq, holds, lastOf, within, type SeqRanges } from '../../base/seq-ranges.ts';
 import {
   messageOf,
-  PartRole,
   RoleKind,
   rowLinks,
   rowParts,
   type MessageRow,
   type NewMessage,
-  type PartInfo,
+  type Place,
 } from '../records/message.ts';
 import { untagged } from '../records/part-tags.ts';
-import { liveRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
+import {
+  liveRanges,
+  replacementPlaces,
+  SPAN_MAX,
+  type WindowState,
+} from '../records/window-state.ts';
+import { DecidingReader, isDeciding, mayStand } from './deciding-parts.ts';
 import { earlierDirectives, isEarlierDirectiveKind } from './earlier-directives.ts';
 import { isOfModel } from './floor.ts';
-import { excerptOf, membersAt } from './part-excerpts.ts';
 import type { RowSource } from './window-items.ts';
 
-/** Limit of each list of kept messages, because the stored window lists each seq. */
-const KEPT_MAX = 512;
-/** A longer part is scanned at once: to filter it first would cost nearly as much again. */
-const FILTERED_BYTES_MAX = 64 * 1024;
-const DECIDING = membersAt(DECIDING_FIELDS);
+/**
+ * Limit of each kind of kept messages, because the stored window lists each seq. A cut never drops
+ * a directive, so the write that adds one beyond the limit is refused (commands/append.ts).
+ */
+export const KEPT_KIND_MAX = 512;
 
 interface Input {
   readonly window: WindowState;
   readonly lastSeq: number;
   readonly leadingSeq: number;
   readonly keepsTasks?: boolean;
+  readonly standing?: SeqRanges | undefined;
   /** Counted tokens of unanswered messages, beyond which those of earlier writes may leave. */
   readonly unansweredMax?: number;
 }
 
-/** The header of a context to which a command adds these messages. */
-export function withKeptSince(
-  header: ContextHeader,
-  messages: readonly NewMessage[],
-  format: number,
-): ContextHeader {
-  if (header.keptSince !== undefined || !hasRule(format, 'keptByCuts')) return header;
-  const stands = (message: NewMessage) =>
-    mayStand(message) && standingMessages([[0, readDeciding(message)]]).length > 0;
-  return messages.some(stands) ? { ...header, keptSince: header.version + 1 } : header;
+export interface Kept {
+  /** The places of the messages to keep, ascending. Each stays with its unit. */
+  readonly kept: readonly Place[];
+  readonly directiveCount: number;
 }
 
-/** The seqs of the messages to keep, ascending. Each stays with its unit. */
-export function findKept(source: RowSource, input: Input): number[] {
+export function findKept(source: RowSource, input: Input): Kept {
   const seqs = seqsIn(input);
-  const texts = source.withTexts();
-  function* candidates() {
-    const standingIds = new Set<string>();
-    for (const seq of seqs) {
-      const head = source.peek(seq);
-      const parts = head === null ? [] : rowParts(head);
-      const row = head?.roleKind === RoleKind.system || parts.some(isRead) ? texts.peek(seq) : null;
-      if (row === null) continue;
-      const message = messageOf(row);
-      // A later part of an open call may end it.
-      if (!mayStand(message) && !parts.some(({ callId }) => standingIds.has(callId))) continue;
-      for (const { callId } of parts) if (callId !== '') standingIds.add(callId);
-      yield [seq, readDeciding(message)] as const;
-    }
-  }
-  const standing = standingMessages(candidates()).slice(-KEPT_MAX);
-  const kept = [...standing, ...findUnanswered(source, seqs, input)];
+  const places = [...replacementPlaces(input.window), ...seqs];
+  const { directives, openCalls } = standingMessages(readCandidates(source, places, input));
+  const kept = [
+    ...directives,
+    ...openCalls.slice(-KEPT_KIND_MAX),
+    ...findUnanswered(source, seqs, input),
+  ];
   // A later result of a running call is not in the unit of that call (window-items.ts).
-  const calls = kept.flatMap((seq) => {
-    const row = source.peek(seq);
+  const calls = kept.flatMap((place) => {
+    const row = source.peek(place);
     return row === null ? [] : rowLinks(row).map(({ target }) => target);
   });
-  return [...new Set([...kept, ...calls])].toSorted((a, b) => a - b);
+  return { kept: ascending([...kept, ...calls]), directiveCount: directives.length };
+}
+
+/** The messages that may be directives or open calls, or may end such a call. */
+function* readCandidates(source: RowSource, places: readonly Place[], { standing }: Input) {
+  const texts = source.withTexts();
+  const reader = new DecidingReader();
+  const openIds = new Set<string>();
+  for (const place of places) {
+    const isListed = place < 0 || standing === undefined || holds(standing, place);
+    const head = isListed || openIds.size > 0 ? source.peek(place) : null;
+    if (head === null) continue;
+    const parts = rowParts(head);
+    const mayEnd = parts.some(({ callId }) => openIds.has(callId));
+    const mayBegin = isListed && (head.roleKind === RoleKind.system || parts.some(isDeciding));
+    const row = mayEnd || mayBegin ? texts.peek(place) : null;
+    if (row === null || !(mayEnd || mayStand(messageOf(row)))) continue;
+    const message = reader.read(messageOf(row));
+    for (const part of message.parts) noteCall(openIds, part);
+    yield [place, message] as const;
+  }
+}
+
+function noteCall(openIds: Set<string>, part: JsonObject): void {
+  const { callId } = classifyPart(part);
+  if (leavesOpen(part)) openIds.add(callId);
+  else openIds.delete(callId);
 }
 
 /**
@@ -95,7 +108,7 @@ function findUnanswered(source: RowSource, seqs: readonly number[], input: Input
   let writtenMs: number | undefined;
   let isPrefill = true;
   let tokens = 0;
-  for (const seq of seqs.slice(-KEPT_MAX).toReversed()) {
+  for (const seq of seqs.slice(-KEPT_KIND_MAX).toReversed()) {
     const row = source.peek(seq);
     if (row === null) break;
     const isOfEarlierWrite = row.writtenMs !== (writtenMs ??= row.writtenMs);
@@ -128,42 +141,15 @@ export function findEarlierDirectives(source: RowSource, input: Input): number[]
       if (row !== null) yield [seq, parseMessage(messageOf(row))] as const;
     }
   }
-  return earlierDirectives(candidates()).slice(-KEPT_MAX);
+  return earlierDirectives(candidates()).slice(-KEPT_KIND_MAX);
 }
 
-function seqsIn({ window, lastSeq }: Input): number[] {
+/** The seqs of the window. Of a longer manual one, only those that a cut could keep. */
+export function seqsIn({ window, lastSeq }: Pick<Input, 'window' | 'lastSeq'>): number[] {
   const seqs = [...window.pinned];
   const live = liveRanges(window, lastSeq);
   forEachSeq(within(live, lastOf(live, 2 * SPAN_MAX), lastSeq + 1), (seq) => seqs.push(seq));
   return seqs;
-}
-
-/** Whether only the text of the part tells if its message must stay. */
-function isRead({ kind, role }: PartInfo): boolean {
-  if (role === PartRole.call || role === PartRole.result) return true;
-  return isDirectiveKind(untagged(kind)) || untagged(kind) === 'compaction';
-}
-
-/** Cheap filter that parses nothing. */
-function mayStand({ roleKind, parts, partsText }: NewMessage): boolean {
-  const mayPartStand = ({ kind, start, end }: PartInfo): boolean =>
-    isDirectiveKind(untagged(kind)) ||
-    end - start > FILTERED_BYTES_MAX ||
-    STANDING_TOOL_PART.test(textOf(partsText.subarray(start, end)));
-  return roleKind === RoleKind.system || parts.filter(isRead).some(mayPartStand);
-}
-
-/** As `parseMessage`, but only directives are parsed whole. */
-function readDeciding({ roleKind, parts, partsText, metadataText }: NewMessage) {
-  const deciding = parts.filter((part) => isRead(part) || part.role === PartRole.both);
-  const read = ({ kind, start, end }: PartInfo): JsonObject => {
-    const part = partsText.subarray(start, end);
-    if (!isDirectiveKind(untagged(kind))) return excerptOf(part, DECIDING);
-    return asObject(parseOr(textOf(part), null));
-  };
-  if (roleKind !== RoleKind.system) return { role: 'assistant', parts: deciding.map(read) };
-  const metadata = asObject(parseOr(textOf(metadataText), null));
-  return { role: 'system', parts: deciding.map(read), metadata };
 }
 
 function parseMessage({ roleKind, partsText, metadataText }: NewMessage) {

@@ -46,8 +46,10 @@ export interface FirstMessages {
   readonly tasksFrom?: number;
   /** Seqs of the user's messages that are no tasks, but outputs of an agent. */
   readonly outputs?: ReadonlySet<number>;
-  /** Seqs of the messages that stay under any policy (find-kept.ts). Absent without `hasKept`. */
+  /** Places of the messages that stay under any policy (find-kept.ts). Absent without `hasKept`. */
   readonly kept?: readonly number[];
+  /** The number of directives among them. */
+  readonly directiveCount?: number;
   /** In place of `kept` before `keptSince`. */
   readonly directives?: readonly number[];
 }
@@ -76,7 +78,7 @@ export function findPinned(source: RowSource, input: FirstMessagesInput): FirstM
   const { keepsTasks = false, hasKept = false } = input;
   const first = keepsTasks ? findWithTasks(source, input) : findFirstMessages(source, input);
   if (hasKept)
-    return { ...first, kept: findKept(source, { ...input, unansweredMax: unansweredMax(input) }) };
+    return { ...first, ...findKept(source, { ...input, unansweredMax: unansweredMax(input) }) };
   return keepsTasks ? { ...first, directives: findEarlierDirectives(source, input) } : first;
 }
 

@@ -76,7 +76,8 @@ export class StandingSteps {
   }
 
   #standing(tailStart: number): number[] {
-    const standing = standingMessages(this.#request.slice(0, tailStart).entries());
+    const { directives, openCalls } = standingMessages(this.#request.slice(0, tailStart).entries());
+    const standing = [...directives, ...openCalls];
     const calls = standing.flatMap((index) => this.#answered.get(index) ?? []);
     return [...standing, ...calls.map(({ index }) => index)];
   }

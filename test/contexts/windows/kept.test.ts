@@ -1,13 +1,15 @@
 /** Cuts and reads of any conversation keep its open calls and its directives in force. */
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import type { NewMessage, Policy } from '../../../src/contexts/index.ts';
+import { COMMAND_FORMAT, type NewMessage, type Policy } from '../../../src/contexts/index.ts';
 import { findPinned } from '../../../src/contexts/window/first-messages.ts';
 import { RowSource } from '../../../src/contexts/window/window-items.ts';
 import {
   append,
   assistant,
   call,
+  codeOf,
+  compact,
   created,
   message,
   policy,
@@ -31,6 +33,13 @@ const seqsOf = (rows: MemoryRows, budget: number | null = null) =>
 function add(rows: MemoryRows, ...messages: NewMessage[]): void {
   for (const each of messages) rows.run(append([each]));
   checkSums(rows, 'after an append');
+}
+
+function startInFormat11(): MemoryRows {
+  const rows = created({ tokenBudget: 2000, triggerRatio: 1, policy: policy() });
+  rows.format = 11;
+  add(rows, user());
+  return rows;
 }
 
 function chat(rows: MemoryRows): void {
@@ -130,20 +139,71 @@ test('the guess about outputs parses only the ends of a long text', (t) => {
   assert.ok(longest < 40_000, `${longest} characters`);
 });
 
-test('a new directive also protects those of command format 11', () => {
+const withdrawal = (name: string) => record('tool-availability-delta', { tools_removed: [name] });
+
+test('the first write after an upgrade protects the directives of command format 11', () => {
+  const older = startInFormat11();
+  add(older, assistant(), withdrawal('refund'), withdrawal('search'), assistant());
+  older.format = COMMAND_FORMAT;
+  add(older, user(400));
+  assert.deepEqual(seqsOf(older, 420), [3, 4, 6]);
+  chat(older);
+  assert.deepEqual(seqsOf(older).slice(0, 2), [3, 4]);
+});
+
+test('an edit that makes a directive protects it', () => {
   const rows = start();
-  const { format } = rows;
-  const removal = (name: string) => record('tool-availability-delta', { tools_removed: [name] });
-  rows.format = 11;
-  add(rows, assistant(), removal('refund'), removal('search'), assistant());
-  rows.format = format;
-  add(rows, removal('search'), assistant());
+  add(rows, assistant(), { ...user(), idText: Buffer.from('"a"') }, assistant());
+  rows.run(append([{ ...withdrawal('refund'), idText: Buffer.from('"a"') }], { upsert: true }));
   chat(rows);
-  assert.deepEqual(seqsOf(rows).slice(0, 3), [3, 4, 6]);
+  assert.equal(seqsOf(rows)[0], 3);
+});
+
+test('a cut keeps all directives, and refuses one too many', () => {
+  const rows = start({ limit: 10_000 });
+  const many = Array.from({ length: 600 }, (_, i) => ({ ...withdrawal(`${i}`), tokens: 1 }));
+  rows.run(append(many));
+  chat(rows);
+  assert.deepEqual(seqsOf(rows).slice(0, 2), [2, 3]);
+  const { reply } = rows.run(append([{ ...withdrawal('more'), tokens: 2000 }]));
+  assert.equal(codeOf(reply), 'too_many_directives');
+});
+
+test('cuts keep the directives of a replacement until a later one replaces them', () => {
+  const rows = start({ pin: false });
+  const effort = (level: string) => update({ reasoning: { effort: level } });
+  rows.run(compact([user(300), withdrawal('refund'), effort('low'), assistant()]));
+  chat(rows);
+  for (const budget of [null, 500]) assert.match(rows.shown(budget), /^r1,r2,\d/);
+  add(rows, effort('high'));
+  chat(rows);
+  assert.match(rows.shown(), /^r1,\d/);
+});
+
+test('the search for directives reads no other message', () => {
+  const rows = created({ tokenBudget: 100_000, policy: policy({ strategy: 'manual' }) });
+  add(rows, user(), withdrawal('refund'));
+  for (let step = 0; step < 200; step++)
+    rows.run(append([assistant(call(`${step}`)), results(result(`${step}`))]));
+  add(rows, assistant(), user());
+  rows.reads.clear();
+  assert.equal(seqsOf(rows, 50)[0], 2);
+  assert.ok((rows.reads.get('message') ?? 0) < 100, `${rows.reads.get('message')} rows`);
+});
+
+test('very large directives stay without being parsed', (t) => {
+  const rows = start();
+  const tools = Array.from({ length: 15 }, () => ROWS);
+  const longest = longestParsed(t, () => {
+    for (let copy = 0; copy < 3; copy++) add(rows, assistant({ type: 'additional_tools', tools }));
+    chat(rows);
+  });
+  assert.ok(longest < 1000, `${longest} characters`);
+  assert.deepEqual(seqsOf(rows).slice(0, 2), [2, 4]);
 });
 
 test('command format 11 keeps the released rule', () => {
-  const rows = Object.assign(start(), { format: 11 });
+  const rows = startInFormat11();
   add(rows, assistant(call('slow')), results(running('slow')));
   chat(rows);
   assert.deepEqual([rows.head.keptSince, seqsOf(rows).includes(2)], [undefined, false]);

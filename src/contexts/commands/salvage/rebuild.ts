@@ -196,8 +196,10 @@ class Replay {
     const original = this.#source.header;
     const { updatedAt, imported, skipTo } = original;
     const isRenumbered = this.#firstVersion > 0;
+    // The cluster's command format may lack this field. The next write computes it again.
+    const { standing: _standing, ...replayed } = this.#header;
     const header: ContextHeader = {
-      ...this.#header,
+      ...replayed,
       updatedAt,
       lastMessageAt: lastMessageAt(original),
       ...(imported !== undefined && { imported }),
