@@ -234,7 +234,7 @@ describe('edits', () => {
     const rows = created({ tokenBudget: 60, policy: policy({ strategy: 'skip_parts', skipKinds: ['tool'] }) });
     rows.run(append([assistant(call('a'), text()), assistant(result('a'), text()), user()]));
     assert.equal(rows.shown(), '1[1],2[1],3');
-    rows.run(edit(1, user()));
+    rows.run(edit(1, user(20)));
     assert.equal(rows.shown(), '1,2[1],3');
   });
 

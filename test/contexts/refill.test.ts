@@ -21,6 +21,7 @@ import {
   namesOf,
   policy,
   put,
+  result,
   system,
   text,
   tool,
@@ -243,4 +244,18 @@ it('brings back the task after a rewind to a window from before the upgrade', ()
   rows.run(append([assistant()]));
   rows.run(append([], { rewindTo: 21 }));
   assert.match(rows.shown(), /^1,/);
+});
+
+it('takes messages back once edits have freed enough space', () => {
+  const page = (id: number, each: number) => ({
+    ...message('tool', [result(`${id}`), text(`${each}`)], { each }),
+    idText: Buffer.from(`"${id}"`),
+  });
+  const rows = created({ tokenBudget: 1000, triggerRatio: 1 }, [user()]);
+  for (let id = 1; id <= 4; id++) rows.run(append([assistant(call(`${id}`)), page(id, 150)]));
+  assert.equal(rows.shown(), '1,8,9');
+  rows.run(append([page(4, 140)], { upsert: true }));
+  assert.equal(rows.shown(), '1,8,9');
+  rows.run(append([page(1, 10), page(2, 10)], { upsert: true }));
+  assert.equal(rows.shown(), seqs(1, 9));
 });

@@ -21,6 +21,7 @@ import { newestFirst, PartialWindow } from '../window/partial-window.ts';
 import { currentMessage, messageAt, Removals, sharingRow } from '../records/past-messages.ts';
 import { countOf, seqsOf, within, withRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import { leftPrompt, type ChangedWindow, type Recount } from '../window/recount.ts';
+import { withFreed } from '../window/refill.ts';
 import { sumsOf } from '../window/skip-parts.ts';
 import { withStanding } from '../window/standing-seqs.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
@@ -112,7 +113,7 @@ export function replaceMessage(tx: Transaction, seq: number, given: NewMessage):
     return 'metadata';
   }
   const endsOpening = seq <= header.leadingSeq && message.roleKind !== RoleKind.system;
-  change(tx, target, {
+  change(tx, { ...target, header: withFreed(header, row.tokens - message.tokens, target.format) }, {
     kind: 'replaced',
     was: row,
     sameParts: endsOpening ? 0 : sameParts(before, message),

@@ -137,7 +137,7 @@ const BASE_HEADER = record({
 const BASE_RULES = record({
   /** The first version under these rules. Earlier versions are shown by the former ones. */
   since: UINT,
-  /** The trigger at the last cut or refill, in counted tokens; 0 if the policy has never cut. */
+  /** The trigger at the last cut or refill, in counted tokens, less those that edits have freed since; 0 if the policy has never cut. */
   cutTokens: UINT,
   isRefillDue: BOOL,
   /** Version at which a refill was tried last. */

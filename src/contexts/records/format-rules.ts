@@ -184,6 +184,8 @@ const FIRST_FORMAT = {
   callsSpareOthers: CHOICE_FORMAT,
   /** A shared context loses the `user_id` that the gateway added (commands/people/added-user.ts). */
   roomsWithoutUser: CHOICE_FORMAT,
+  /** Edits that shrink messages count towards a refill (window/refill.ts). */
+  refillAfterEdits: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

@@ -1,5 +1,5 @@
 /**
- * Refills: messages that cuts dropped return to the window once the settings leave space for them.
+ * Refills: messages that cuts dropped return to the window once settings or edits leave space for them.
  *
  * A refill widens the window by the newest messages of the log and runs the policy on it, with more
  * messages each round, until the policy drops some or none are left. So it has no rule of its own
@@ -8,6 +8,7 @@
 import { cutTarget, triggerTokens } from '../records/budget.ts';
 import {
   NEW_RULES,
+  withRules,
   type ContextConfig,
   type ContextHeader,
   type Rules,
@@ -106,6 +107,16 @@ export function isRefillDue({ header, config, stampMs }: Target): boolean {
   // The last refill took all that the nodes have. The rest waits until the archive may be retried.
   if (rules.isRefillDue && rules.isWaiting && stampMs < rules.restoreAt) return false;
   return rules.isRefillDue || triggerTokens(config, header) >= rules.cutTokens * ROOM_MIN;
+}
+
+/**
+ * The header after an edit has freed `tokens`. They count as a higher trigger does, so small edits
+ * add up, and cause one refill together.
+ */
+export function withFreed(header: ContextHeader, tokens: number, format: number): ContextHeader {
+  const { cutTokens = 0 } = header.rules ?? {};
+  if (tokens <= 0 || cutTokens === 0 || !hasRule(format, 'refillAfterEdits')) return header;
+  return withRules(header, { cutTokens: Math.max(1, cutTokens - tokens) });
 }
 
 /** The initial `header.rules` for a context that was last written before FLOOR_FORMAT. */
