@@ -72,19 +72,30 @@ export async function fitOf(
 }
 
 /**
- * The fit of a model of unknown size, which lifts the budget so that its call is not cut. The name
- * may just be mistyped, so `fallback` takes its place if the call fails.
+ * The settings for a model of unknown size: its name, and a fit that lifts the budget so that its
+ * call is not cut. The name may just be mistyped, so `fallback` takes their place if the call fails.
  */
 export interface TrialFit {
   readonly fit: ModelFit;
-  readonly fallback: ModelFit;
+  readonly fallback: { readonly fit: ModelFit; readonly model?: string };
 }
 
-/** Undefined if `fit` does not lift the budget. */
+/** Undefined if there is nothing to take back. */
 export function trialOf(fit: ModelFit, info: ContextInfo | null): TrialFit | undefined {
   const budget = (info?.settings ?? DEFAULT_CONFIG).tokenBudget;
-  const fallback = storedFit(info) ?? { ...fit, budget };
-  return fit.budget > fallback.budget ? { fit, fallback } : undefined;
+  const former = storedFit(info) ?? { ...fit, budget };
+  const model = info?.model && info.model !== fit.model ? info.model : undefined;
+  if (fit.budget <= former.budget && model === undefined) return undefined;
+  return { fit, fallback: { fit: former, ...(model !== undefined && { model }) } };
+}
+
+/** The part of the fallback to store. A setting that another call has changed since must stay. */
+export function fallbackOf({ fit, fallback }: TrialFit, info: ContextInfo) {
+  const { model } = fallback;
+  return {
+    ...(hasFit(info, fit) && { fit: fallback.fit }),
+    ...(model !== undefined && info.model === fit.model && { model }),
+  };
 }
 
 export function hasFit(info: ContextInfo, fit: ModelFit): boolean {

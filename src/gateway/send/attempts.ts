@@ -9,7 +9,7 @@ import { pause, within } from '../../base/pause.ts';
 import { splitMessages } from '../../ingest/index.ts';
 import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
 import type { CallOutcome, Refusal, SizeKey, TooLong } from '../../models/index.ts';
-import { budgetWithin, hasFit, sizeKeyOf, type TrialFit } from '../plan/budgets.ts';
+import { budgetWithin, fallbackOf, sizeKeyOf, type TrialFit } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import type { PromptFacts, Recipe } from '../end/receipt.ts';
 import { Omissions } from '../omit/omissions.ts';
@@ -236,9 +236,9 @@ export class Attempts {
     const learnt = this.#isFitDue
       ? (await settingsFor(this.#call, info, upstream.sizes, cause)).change?.fit
       : undefined;
-    // A fit that another call has stored since must stay.
-    const fit = learnt ?? (failed && hasFit(info, failed.fit) ? failed.fallback : undefined);
-    if (fit !== undefined) await store.putPlanned(this.#turn.conversation.context, { fit });
+    const change = learnt ? { fit: learnt } : failed && fallbackOf(failed, info);
+    if (change !== undefined && Object.keys(change).length > 0)
+      await store.putPlanned(this.#turn.conversation.context, change);
   }
 
   #guarded<T>(work: () => T): T | false {

@@ -43,7 +43,8 @@ test('a model of unknown size lifts the budget only if it answers', async () => 
   };
   await post('typo', ask('Q'));
   const { token_budget, model_fit } = await get('typo');
-  assert.partialDeepStrictEqual(await mistype('typo'), { token_budget, model_fit });
+  const former = { model: 'gpt-4o', token_budget, model_fit };
+  assert.partialDeepStrictEqual(await mistype('typo'), former);
   assert.equal((await mistype('first-typo'))['token_budget'], 8000);
   for (const id of ['typo', 'first-typo']) {
     await post(id, ask('Q3', { model: 'gtp-4o' }));
