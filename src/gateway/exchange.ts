@@ -25,6 +25,7 @@ export class Exchange {
   readonly #meter: CallMeter;
   readonly #storeWait: StoreWait;
   readonly #stored: StoredCall;
+  #addsOnlyAnswers = false;
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
     const model = call.protocol.modelOf(call.body.fields);
@@ -45,6 +46,7 @@ export class Exchange {
     const start = await this.#stored.begin();
     if (start.kind === 'replay') return this.#replay(start);
     if (start.kind === 'unstored') this.#cutToBudget();
+    if (start.kind === 'turn') this.#addsOnlyAnswers = start.addsOnlyAnswers;
     this.#call.body.wait();
     return this.#answer(start.kind === 'aside' ? start.open.meter : this.#meter, async () => start);
   }
@@ -154,7 +156,7 @@ export class Exchange {
   /** Every attempt of every API leaves here. */
   #send(): Promise<UpstreamAnswer | ApiError> {
     const { protocol, body } = this.#call;
-    const error = leftOutError(this.#call);
+    const error = leftOutError(this.#call, { addsOnlyAnswers: this.#addsOnlyAnswers });
     if (error !== undefined) return Promise.resolve(error);
     return this.#parts.sender.send(this.#call, {
       path: protocol.path,

@@ -9,3 +9,8 @@ export const NOTES = {
   running: '[The call is still running.]',
   mask: '[This older tool result is no longer shown.]',
 } as const;
+
+/** Matches the note in place of the middle of a result (src/providers/head-and-tail.ts). */
+export const SHORTENING_NOTE = /\[… (?:about )?\d+ characters not shown …\]/;
+/** Matches the start of each note in place of a file (src/providers/conversation.ts). */
+export const FILE_NOTES = /\[\w+ (?:not shown[:\]]|in the next message\])/g;

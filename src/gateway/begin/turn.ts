@@ -24,6 +24,7 @@ import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { identityOf, keyedAnswer } from '../plan/retries.ts';
 import { settingsFor } from '../plan/settings.ts';
+import { isAnswer } from '../prompts/cut-request.ts';
 import { pausedTurnOf, type PausedTurn } from '../prompts/paused-turns.ts';
 import {
   hasSummaryPolicy,
@@ -58,6 +59,8 @@ export interface OpenTurn
   /** Fields of the response that the gateway sets in place of the upstream's. */
   readonly members: JsonObject;
   readonly question: Ending['takeBack'];
+  /** The turn has stored no message, or only the model's. */
+  readonly addsOnlyAnswers: boolean;
   readonly budget: number;
   readonly trial?: TrialFit | undefined;
   /** Whether the window has all messages, and fits that budget. */
@@ -151,6 +154,7 @@ export async function beginTurn(
     usedTokens: begun.usedTokens,
     members: protocol.ownOf(body.fields, { context: plainId(context), seq: firstSeq }),
     question: questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }),
+    addsOnlyAnswers: plan.messages.every(isAnswer),
     budget: settings.budget,
     trial: settings.trial,
     isWindowWhole: begun.isWindowWhole && begun.usedTokens <= settings.budget,

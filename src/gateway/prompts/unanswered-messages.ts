@@ -3,32 +3,38 @@
  * model that lacks one would answer an earlier prompt again, and the program could not tell.
  *
  * A window may translate a message, join it to others, or shorten a tool's result. So a message
- * that is not there verbatim is looked for by its texts and results.
+ * that is not there verbatim is looked for by its texts, files and results. Each text or file of
+ * the prompt counts for only one message.
  */
 import { ApiError } from '../../base/errors.ts';
 import { splitMessages, type ModelRequest } from '../../ingest/index.ts';
 import { isDirective } from '../../messages/directives.ts';
 import { FILE } from '../../messages/item-keys.ts';
-import { NOTES } from '../../messages/notes.ts';
+import { FILE_NOTES, NOTES, SHORTENING_NOTE } from '../../messages/notes.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ModelCall } from '../call.ts';
 import { itemsOf, type Item } from '../plan/history.ts';
 import { promptOf } from '../plan/log-changes.ts';
-import { unansweredIn } from './cut-request.ts';
+import { isAnswer, unansweredIn } from './cut-request.ts';
 
 const ROLE = /^\w+: /;
 /** A result is recognised by so many characters of its beginning, which shortening keeps. */
 const RESULT_CHARS = 24;
-/** The notes of a masked or shortened result, and of a file that a format cannot take. */
-const SHORTENED = /no longer shown|not shown|in the next message/;
+/** A window may send a file of such a type as its text. */
+const TEXT_FILE = /text\/|application\/json/;
 
 /** The notes of a result that is sent as text. */
 const AS_TEXT = [NOTES.orphan, NOTES.later].map(bare);
 
 /** The error for the program if the chosen prompt lacks such a message. */
-export function leftOutError({ protocol, body }: ModelCall): ApiError | undefined {
+export function leftOutError(
+  { protocol, body }: ModelCall,
+  { addsOnlyAnswers }: { readonly addsOnlyAnswers: boolean },
+): ApiError | undefined {
   if (!body.isWhole || !body.isReplaced) return undefined;
   const request = protocol.messagesOf(body);
+  // The request continues a stored answer, so the model has seen the messages before that.
+  if (addsOnlyAnswers && request.slice(-1).some(isAnswer)) return undefined;
   // Anthropic's `system` is the first message of `request`, but is not in `body.messages`.
   const first = request.length - body.messages.length;
   // A window may have the system prompt in a member of its own.
@@ -37,7 +43,7 @@ export function leftOutError({ protocol, body }: ModelCall): ApiError | undefine
   if (indexes.length === 0 || endsVerbatim(body, indexes.length)) return undefined;
   const messages = splitMessages(body.chosenJson).filter((each) => isReadable(protocol, each));
   const sent = new Sent(messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages }));
-  const lost = indexes.find((index) => !sent.has(request.slice(index, index + 1)));
+  const lost = indexes.findLast((index) => !sent.claim(request.slice(index, index + 1)));
   if (lost === undefined) return undefined;
   return new ApiError(
     'invalid_request',
@@ -72,8 +78,12 @@ function endsVerbatim({ messages, chosenJson }: ModelRequest, count: number): bo
 class Sent {
   readonly #messages: readonly ItemMessage[];
   readonly #results: readonly Item[];
-  /** The texts of all but the model. */
+  /** The texts of all but the model, newest first. */
   readonly #texts: readonly string[];
+  /** The same without the pieces that messages have claimed. */
+  readonly #unclaimed: string[];
+  /** The number of files, and of notes for files, that no message has claimed. */
+  #files: number;
   /** The index of the first message after the last answer. */
   readonly #start: number;
 
@@ -83,23 +93,40 @@ class Sent {
     this.#messages = messages;
     this.#results = items.filter(({ callId }) => callId !== undefined);
     this.#texts = items.map(({ key }) => bare(key)).toReversed();
+    this.#unclaimed = [...this.#texts];
+    const said = items.flatMap(({ callId, key }) => (callId === undefined ? key : [])).join();
+    this.#files = said.replaceAll(FILE_NOTES, FILE).split(FILE).length - 1;
     this.#start = start;
   }
 
-  has(message: readonly ItemMessage[]): boolean {
+  /** Whether the prompt has the message. Call it for the newest message first. */
+  claim(message: readonly ItemMessage[]): boolean {
     if (message.some(isDirective) && !this.#messages.some(isDirective)) return false;
-    return itemsOf(message).every((item) => {
-      if (item.isAnswer) return true;
-      return item.callId === undefined ? this.#hasText(item) : this.#hasResult(item);
-    });
+    return itemsOf(message)
+      .toReversed()
+      .every((item) => {
+        if (item.isAnswer) return true;
+        return item.callId === undefined ? this.#claimText(item, message) : this.#hasResult(item);
+      });
   }
 
-  #hasText({ key }: Item): boolean {
+  #claimText({ key }: Item, message: readonly ItemMessage[]): boolean {
     if (!ROLE.test(key)) return true;
-    const pieces = key.replace(ROLE, '').split(FILE).map(bare);
-    return pieces.every(
-      (piece) => piece === '' || this.#texts.some((text) => text.includes(piece)),
-    );
+    const pieces = key.replace(ROLE, '').split(FILE).map(bare).filter(Boolean);
+    // A dialect may move a system message, and only an unchanged order keeps claims apart.
+    if (!key.startsWith('user: '))
+      return pieces.every((piece) => this.#texts.some((text) => text.includes(piece)));
+    if (pieces.length > 0) return pieces.toReversed().every((piece) => this.#claimPiece(piece));
+    return this.#files-- > 0 || TEXT_FILE.test(JSON.stringify(message));
+  }
+
+  #claimPiece(piece: string): boolean {
+    const index = this.#unclaimed.findIndex((text) => text.includes(piece));
+    const text = this.#unclaimed[index];
+    if (text === undefined) return false;
+    const at = text.lastIndexOf(piece);
+    this.#unclaimed[index] = text.slice(0, at) + FILE + text.slice(at + piece.length);
+    return true;
   }
 
   /** A window moves a result to its call, and a dialect may change the ids of both. */
@@ -110,10 +137,16 @@ class Sent {
     const isIdKnown = this.#results.some((result) => result.callId === callId);
     const mayBeIt = (result: Item) =>
       !isIdKnown || result.callId === callId || result.owner >= this.#start;
-    const shows = (result: Item) => bare(result.key).includes(start) || SHORTENED.test(result.key);
+    const shows = (result: Item) => bare(result.key).includes(start) || isShortened(result.key);
     if (this.#results.some((result) => mayBeIt(result) && shows(result))) return true;
     return this.#texts.some((text) => text.includes(id) && AS_TEXT.some((n) => text.includes(n)));
   }
+}
+
+function isShortened(output: string): boolean {
+  return (
+    output.includes(NOTES.mask) || SHORTENING_NOTE.test(output) || output.search(FILE_NOTES) !== -1
+  );
 }
 
 /** Without white space, which a translation may change. */

@@ -221,3 +221,31 @@ test('a call fails before the model is asked if its window lacks such a message'
   assert.deepEqual([status, model.seen.length], [400, before]);
   assert.match(error, /Message \d+ of the request follows the last answer/);
 });
+
+const IMAGE = { type: 'image_url', image_url: { url: 'https://example.com/a.png' } };
+
+for (const [kind, content] of Object.entries({ file: [IMAGE], repetition: 'ok' })) {
+  test(`a call fails if its window lacks a ${kind} that follows the last answer`, async () => {
+    const filling = Array.from({ length: 512 }, () => ({ role: 'user', content: 'ok' }));
+    const messages = [...GREETING, { role: 'user', content }, ...filling];
+    const path = `${url}/v1/contexts/lacks-${kind}/chat/completions`;
+    const headers = { 'fastpaca-budget': '100' };
+    const reply = await call(path, 'POST', { model: 'gpt-4o', messages }, headers);
+    assert.equal(reply.status, 400);
+    assert.match(reply.text, /Message 2 of the request follows the last answer/);
+  });
+}
+
+test('a request that adds only a prefill may lack the messages that were answered', async () => {
+  const asked = [1, 2, 3, 4, 5, 6, 7].map((i) => ({ role: 'user', content: `${i} ${PAGE}.` }));
+  const said = { role: 'assistant', content: 'Done' };
+  for (const added of [[], [{ role: 'assistant', content: 'And' }]]) {
+    const context = `prefill-${added.length}`;
+    model.next.push((seen) => {
+      clock.now += 1000;
+      return say(seen, 'Done');
+    });
+    assert.equal(await askLater(context, asked), 200);
+    assert.equal(await askLater(context, [...asked, said, ...added]), 200, context);
+  }
+});
