@@ -11,7 +11,12 @@
  * Apply reads these rules, so a change of them needs a new command format.
  */
 import { asObject, listIn, type JsonObject } from '../base/json.ts';
-import { directivesInForce, LOADING_TOOLS, type DirectiveMessage } from './directives.ts';
+import {
+  directivesInForce,
+  isDirectiveKind,
+  LOADING_TOOLS,
+  type DirectiveMessage,
+} from './directives.ts';
 import { partType } from './part-types.ts';
 import { classifyPart, PAIRING_FIELDS, PartRole } from './tool-parts.ts';
 
@@ -91,4 +96,25 @@ export function standingMessages(
 /** Without repetitions. */
 export function ascending(places: Iterable<number>): number[] {
   return [...new Set(places)].toSorted((a, b) => a - b);
+}
+
+/**
+ * The messages that follow the last answer, newest first. The model's messages at the end are a
+ * prefill, and are among them.
+ */
+export function* afterLastAnswer<T>(
+  newestFirst: Iterable<T>,
+  isAnswer: (message: T) => boolean,
+): Generator<T> {
+  let isPrefill = true;
+  for (const message of newestFirst) {
+    if (!isAnswer(message)) isPrefill = false;
+    else if (!isPrefill) return;
+    yield message;
+  }
+}
+
+/** Directives and approvals of the Responses API have the assistant's role, but are no answers. */
+export function isProgramsKind(kind: unknown): boolean {
+  return kind === 'mcp_approval_response' || isDirectiveKind(kind);
 }

@@ -7,6 +7,8 @@ import type { Cost } from '../records/budget.ts';
 import { dropAbove } from './cache-cuts.ts';
 import type { EarlyCut } from './cache-cuts.ts';
 import type { ContextConfig } from '../records/context-record.ts';
+import { afterLastAnswer } from '../../messages/must-keep.ts';
+import { isAnswer } from './find-kept.ts';
 import { findPinned, type FirstMessages } from './first-messages.ts';
 import { largeResultLimit } from './floor.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';
@@ -182,7 +184,7 @@ function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks, hasKept, ski
   let next = window;
   let kinds = skipKinds;
   if (savings?.mask === true) {
-    const maskedBefore = Math.max(window.shrink?.maskedBefore ?? 0, maskBoundary(units, cutTarget(config, cost).tokens));
+    const maskedBefore = Math.max(window.shrink?.maskedBefore ?? 0, Math.min(maskBoundary(units, cutTarget(config, cost).tokens), firstUnseen(units)));
     next = withShrink(window, { maskedBefore, keepTools: savings.keepTools });
     kinds = skipKinds.filter((kind) => !namesTools(kind));
   }
@@ -206,6 +208,13 @@ function maskBoundary(units: UnitSet, target: number): number {
   // The model has not seen the results that follow its last call.
   const lastCall = turn.findLast(({ row }) => row.calls) ?? turn.at(-1);
   return Math.min((beyond?.place ?? 0) + 1, lastCall?.place ?? 0);
+}
+
+/** The seq of the first spared message that follows the last answer; infinite if there is none. */
+function firstUnseen({ items, spared }: UnitSet): number {
+  if (spared.length === 0) return Number.POSITIVE_INFINITY;
+  const start = [...afterLastAnswer(items.toReversed(), isAnswer)].at(-1)?.place ?? 0;
+  return spared.find((seq) => seq >= start) ?? Number.POSITIVE_INFINITY;
 }
 
 function isShownAlike(a: WindowItem, b: Pick<WindowItem, 'kept' | 'shrunk'>): boolean {

@@ -7,8 +7,13 @@
  */
 import { textOf } from '../../base/codec.ts';
 import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
-import { isDirectiveKind } from '../../messages/directives.ts';
-import { ascending, leavesOpen, standingMessages } from '../../messages/must-keep.ts';
+import {
+  afterLastAnswer,
+  ascending,
+  isProgramsKind,
+  leavesOpen,
+  standingMessages,
+} from '../../messages/must-keep.ts';
 import { classifyPart } from '../../messages/tool-parts.ts';
 import { forEachSeq, holds, lastOf, within, type SeqRanges } from '../../base/seq-ranges.ts';
 import {
@@ -108,14 +113,12 @@ function findUnanswered(source: RowSource, seqs: readonly number[], input: Input
   let writtenMs: number | undefined;
   let isPrefill = true;
   let tokens = 0;
-  for (const seq of seqs.slice(-KEPT_KIND_MAX).toReversed()) {
-    const row = source.peek(seq);
-    if (row === null) break;
+  const newest = newestRows(source, seqs.slice(-KEPT_KIND_MAX));
+  for (const { seq, row } of afterLastAnswer(newest, isAnswer)) {
     const isOfEarlierWrite = row.writtenMs !== (writtenMs ??= row.writtenMs);
     tokens += row.tokens;
     if (isOfEarlierWrite && (isPrefill || keepsTasks !== true || tokens > unansweredMax)) break;
-    if (isAnswer(row) && !isPrefill) break;
-    if (isAnswer(row)) continue;
+    if (isAnswer({ row })) continue;
     isPrefill = false;
     if (seq <= leadingSeq) break;
     if (keepsTasks === true || row.linkCount > 0) found.push(seq);
@@ -123,9 +126,16 @@ function findUnanswered(source: RowSource, seqs: readonly number[], input: Input
   return found;
 }
 
-/** Directives of the Responses API are stored with the assistant's role. */
-function isAnswer(row: MessageRow): boolean {
-  return isOfModel(row) && !rowParts(row).some(({ kind }) => isDirectiveKind(untagged(kind)));
+function* newestRows(source: RowSource, seqs: readonly number[]) {
+  for (const seq of seqs.toReversed()) {
+    const row = source.peek(seq);
+    if (row === null) return;
+    yield { seq, row };
+  }
+}
+
+export function isAnswer({ row }: { readonly row: MessageRow }): boolean {
+  return isOfModel(row) && !rowParts(row).some(({ kind }) => isProgramsKind(untagged(kind)));
 }
 
 /** The seqs of the directives in force before `keptSince`, ascending. */

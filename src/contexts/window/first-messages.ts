@@ -23,7 +23,7 @@ import { isOfModel } from './floor.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { withoutGuessedOutputs } from './guessed-outputs.ts';
 import { textExcerptOf } from './part-excerpts.ts';
-import { AGENT_TASK_SHARE, loneTaskMax, TASKS_SHARE } from './tasks.ts';
+import { agentTask, loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
 /** Pinned first messages take at most this share of the budget, and of the policy's `limit`. */
@@ -118,20 +118,12 @@ function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessa
   const outputs = outputsAmong(source, later, { firstTask, hasTools });
   const candidates = later.filter(({ seq }) => !outputs.has(seq));
   const tasks = newestTasks(candidates, limits);
-  const task = agentTask(later, outputs, firstTask);
-  if (task !== undefined && !tasks.includes(task.seq) && task.tokens <= AGENT_TASK_SHARE * left)
-    tasks.push(task.seq);
+  const task = agentTask(firstTask === undefined ? candidates : [firstTask, ...candidates], {
+    left,
+    hasOutputsAfter: ({ seq }) => outputs.values().some((output) => output > seq),
+  });
+  if (task !== undefined && !tasks.includes(task.seq)) tasks.push(task.seq);
   return { ...pinned, tasks, outputs };
-}
-
-/** The newest task, if outputs follow it. */
-function agentTask(
-  later: readonly UserMessage[],
-  outputs: ReadonlySet<number>,
-  firstTask: UserMessage | undefined,
-): UserMessage | undefined {
-  if (!outputs.has(later.at(-1)?.seq ?? 0)) return undefined;
-  return later.findLast(({ seq }) => !outputs.has(seq)) ?? firstTask;
 }
 
 interface UserMessage {

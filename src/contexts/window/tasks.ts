@@ -9,7 +9,7 @@
 /** Tasks get this share of the budget that remains after the system prompt and first messages. */
 export const TASKS_SHARE = 0.25;
 /** The task that an agent's outputs follow stays up to this share of the budget after the prompt. */
-export const AGENT_TASK_SHARE = 0.75;
+const AGENT_TASK_SHARE = 0.75;
 /** The newest task stays if it has at most this many tokens, however small the tasks' budget is. */
 const SHORT_TOKENS = 100;
 
@@ -19,6 +19,19 @@ const SHORT_TOKENS = 100;
  */
 export function loneTaskMax(room: number): number {
   return Math.max(SHORT_TOKENS, 2 * room);
+}
+
+/**
+ * The newest of `tasks` if an agent's outputs follow it. It stays even beyond the share of the
+ * tasks. `left`: the budget after the system prompt.
+ */
+export function agentTask<T extends { readonly tokens: number }>(
+  tasks: readonly T[],
+  { left, hasOutputsAfter }: { left: number; hasOutputsAfter: (task: T) => boolean },
+): T | undefined {
+  const task = tasks.at(-1);
+  if (task === undefined || !hasOutputsAfter(task)) return undefined;
+  return task.tokens <= AGENT_TASK_SHARE * left ? task : undefined;
 }
 
 /**

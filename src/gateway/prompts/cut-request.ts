@@ -11,16 +11,11 @@
  * and directives (standing-steps.ts).
  */
 import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
-import { isDirective } from '../../messages/directives.ts';
+import { afterLastAnswer, isProgramsKind } from '../../messages/must-keep.ts';
+import { partType } from '../../messages/part-types.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
-import {
-  AGENT_TASK_SHARE,
-  loneTaskMax,
-  TaskQueue,
-  TASKS_SHARE,
-  tokensOf,
-} from '../../contexts/index.ts';
+import { agentTask, loneTaskMax, TaskQueue, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
@@ -71,7 +66,7 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const outputs = outputsIn(request, { asked, openingEnd, tailStart });
   const mayBeTasks = asked.filter(({ index }) => !outputs.has(index));
   const layout = { asked: mayBeTasks, outputs, shown, openingEnd, tailStart, budget };
-  const tasks = [...keptTasks(request, layout), ...agentTask(request, layout)];
+  const tasks = [...keptTasks(request, layout), ...fittingAgentTask(request, layout)];
   tasks.sort((a, b) => a - b);
   const kept = new Set([...(alternates ? tasks.slice(-1) : tasks), ...unansweredIn(request)]);
 
@@ -136,18 +131,16 @@ function keptTasks(request: Messages, layout: Layout) {
   return [...rules, ...tasks].map(({ index }) => index);
 }
 
-/**
- * The newest task if outputs follow it, even beyond the share of the tasks. It yields only if the
- * cut could not fit with it, so that a wrong guess never ends a chat.
- */
-function agentTask(request: Messages, layout: Layout): number[] {
+/** An agent's task yields if the cut could not fit with it, so that a wrong guess never ends a chat. */
+function fittingAgentTask(request: Messages, layout: Layout): number[] {
   const { asked, tailStart, budget } = layout;
-  const task = asked.findLast(({ index }) => index < tailStart);
-  if (task === undefined || !hasOutputsAfter(task.index, layout)) return [];
   const left = budget - estimate(promptOf(request));
+  const task = agentTask(
+    asked.filter(({ index }) => index < tailStart),
+    { left, hasOutputsAfter: ({ index }) => hasOutputsAfter(index, layout) },
+  );
   const newest = request.slice(request.findLastIndex(isOfModel));
-  const room = Math.min(AGENT_TASK_SHARE * left, left - estimateTexts(newest));
-  return task.tokens <= room ? [task.index] : [];
+  return task !== undefined && task.tokens <= left - estimateTexts(newest) ? [task.index] : [];
 }
 
 function hasOutputsAfter(index: number, { outputs }: Layout): boolean {
@@ -173,15 +166,12 @@ function outputsIn(
 
 /** The indexes of the messages after the last answer. A prefill at the end is no answer. */
 export function unansweredIn(request: Messages): number[] {
-  const end = request.findLastIndex((message) => !isOfModel(message));
-  const start = request.findLastIndex((message, i) => i < end && isOfModel(message)) + 1;
-  return Array.from({ length: request.length - start }, (_, i) => start + i);
+  const { length } = [...afterLastAnswer(request.toReversed(), isOfModel)];
+  return Array.from({ length }, (_, i) => request.length - length + i);
 }
 
-/** Directives and approvals of the Responses API have the assistant's role too. */
 function isOfModel(message: ItemMessage): boolean {
-  const isApproval = message.parts.some(({ type }) => type === 'mcp_approval_response');
-  return isAnswer(message) && !isApproval && !isDirective(message);
+  return isAnswer(message) && !message.parts.some((part) => isProgramsKind(partType(part)));
 }
 
 /**

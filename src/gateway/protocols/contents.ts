@@ -10,6 +10,7 @@ import {
   stringFrom,
   type JsonObject,
 } from '../../base/json.ts';
+import { afterLastAnswer } from '../../messages/must-keep.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
 import { endingOf, type Medium } from '../../models/index.ts';
@@ -94,8 +95,7 @@ export function without(list: MessageList, contents: readonly Content[]): Messag
  * the next answer), and are included.
  */
 export function unanswered(list: MessageList): MessageList {
-  const end = list.findLastIndex((message) => !isAnswer(message));
-  return list.slice(list.findLastIndex((message, i) => i < end && isAnswer(message)) + 1);
+  return [...afterLastAnswer(list.toReversed(), isAnswer)].toReversed();
 }
 
 /** Drops the prefill: trailing assistant messages, which begin the next answer. */

@@ -202,6 +202,27 @@ test('very large directives stay without being parsed', (t) => {
   assert.deepEqual(seqsOf(rows).slice(0, 2), [2, 4]);
 });
 
+test('mask spares the results that the model has not seen', () => {
+  const savings = { cache: null, resultTokensMax: 0, mask: true, keepTools: [] };
+  const rows = start({ strategy: 'skip_parts', skipKinds: ['tool'], savings });
+  const page = (id: string, each: number) =>
+    message('user', [{ ...result(id), output: 'page' }], { each });
+  add(rows, withdrawal('refund'), assistant(call('seen')), page('seen', 1500));
+  add(rows, assistant(call('new')));
+  rows.run(append([page('new', 600), user()]));
+  const masked = rows.window().elements.filter(({ shrunk }) => shrunk?.length);
+  assert.deepEqual([masked.map(({ seq }) => seq), seqsOf(rows).slice(-2)], [[4], [6, 7]]);
+});
+
+test('an approval is no answer, so the messages before it are still unanswered', () => {
+  const rows = start();
+  const approval = assistant({ type: 'mcp_approval_response', approve: true });
+  rows.run(append([assistant(), user(), approval, user()]));
+  const { head } = rows;
+  const input = { ...head, keepsTasks: true, hasKept: true, policy: policy(), budget: 2000 };
+  assert.deepEqual(findPinned(new RowSource(rows, 'c'), { ...input, cost: head }).kept, [3, 4, 5]);
+});
+
 test('command format 11 keeps the released rule', () => {
   const rows = startInFormat11();
   add(rows, assistant(call('slow')), results(running('slow')));

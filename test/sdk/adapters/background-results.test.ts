@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ModelMessage, ToolResultPart } from 'ai';
+import { NOTES } from '../../../src/messages/notes.ts';
 import { withBackgroundResults } from '../../../sdk/src/adapters/ai-sdk/background-results.ts';
 
 const QUESTION: ModelMessage = { role: 'user', content: 'Deploy.' };
@@ -38,5 +39,5 @@ test('the outcome of a call that has left the window is text', () => {
     -1,
   );
   assert.equal(last?.role, 'user');
-  assert.match(JSON.stringify(last), /without its call.*deployed/);
+  assert.equal(last.content, `${NOTES.orphan} ${JSON.stringify(outcome.content[0])}`);
 });
