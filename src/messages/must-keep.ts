@@ -1,6 +1,6 @@
 /**
  * The definition of what a cut must keep, beside the system prompt, the newest question and the
- * newest step. Stored windows (contexts/window/find-kept.ts), and so `for=` and the adapters, use
+ * newest step. Stored windows (contexts/window/kept/find-kept.ts), and so `for=` and the adapters, use
  * it, and so do the gateway's cuts of a request (gateway/prompts/cut-request.ts).
  *
  *   open calls   calls that the provider marks as running or asynchronous, until their outcome

@@ -15,9 +15,9 @@ import { removeMessage, replaceMessage, rewind, versionWith } from './edit-messa
 import type { Changed } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseMessage } from './erase-messages.ts';
 import { editAt } from '../records/window-history.ts';
-import { DecidingReader } from '../window/deciding-parts.ts';
-import { KEPT_KIND_MAX } from '../window/find-kept.ts';
-import { withStanding } from '../window/standing-seqs.ts';
+import { DecidingReader } from '../window/kept/deciding-parts.ts';
+import { KEPT_KIND_MAX } from '../window/kept/find-kept.ts';
+import { withStanding } from '../window/kept/standing-seqs.ts';
 import { isOfModel } from '../window/floor.ts';
 import { withAuthorsOfRewound } from './people/original-authors.ts';
 import { isAnothersKey } from './people/keys-of-others.ts';

@@ -16,7 +16,7 @@ import type { Write } from '../records/tables.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
-import { withStanding } from '../window/standing-seqs.ts';
+import { withStanding } from '../window/kept/standing-seqs.ts';
 import { RowSource } from '../window/window-items.ts';
 import { inWindow, liveRanges, SPAN_MAX, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';

@@ -23,7 +23,7 @@ import { countOf, seqsOf, within, withRange, type SeqRanges } from '../../base/s
 import { leftPrompt, type ChangedWindow, type Recount } from '../window/recount.ts';
 import { withFreed } from '../window/refill.ts';
 import { sumsOf } from '../window/skip-parts.ts';
-import { withStanding } from '../window/standing-seqs.ts';
+import { withStanding } from '../window/kept/standing-seqs.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
 import { isBefore, logPointAt, type LogPoint } from '../records/summary.ts';
 import { changeOf, summaryBefore } from '../window/summary-ranges.ts';

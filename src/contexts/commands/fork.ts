@@ -22,7 +22,7 @@ import type { Write } from '../records/tables.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
-import { withStanding } from '../window/standing-seqs.ts';
+import { withStanding } from '../window/kept/standing-seqs.ts';
 import { readWindow, RowSource } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';

@@ -215,9 +215,9 @@ const OPTIONAL_FIELDS = {
   tasksSince: [17, UINT],
   /** The first version whose tasks leave in order (tasks.ts). The first turn of POSITION_FORMAT sets it. */
   taskOrderSince: [27, UINT],
-  /** The first version whose cuts follow src/messages/must-keep.ts (window/find-kept.ts). Needs CHOICE_FORMAT. */
+  /** The first version whose cuts follow src/messages/must-keep.ts (window/kept/find-kept.ts). Needs CHOICE_FORMAT. */
   keptSince: [31, UINT],
-  /** Ranges that hold the seqs of all directives and open calls (window/standing-seqs.ts). Needs CHOICE_FORMAT. */
+  /** Ranges that hold the seqs of all directives and open calls (window/kept/standing-seqs.ts). Needs CHOICE_FORMAT. */
   standing: [30, ASCENDING],
   /** See src/messages/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it. */
   checksumKey: [18, STRING],

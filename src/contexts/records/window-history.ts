@@ -230,9 +230,9 @@ export interface TaskRules {
   readonly keepsTasks?: boolean;
   /** Tasks are those of window/tasks.ts, and not those of command format 8. */
   readonly hasTaskOrder?: boolean;
-  /** See window/find-kept.ts. */
+  /** See window/kept/find-kept.ts. */
   readonly hasKept?: boolean;
-  /** See window/standing-seqs.ts. Absent: any message may stand. */
+  /** See window/kept/standing-seqs.ts. Absent: any message may stand. */
   readonly standing?: readonly number[] | undefined;
 }
 

@@ -8,7 +8,7 @@ import { dropAbove } from './cache-cuts.ts';
 import type { EarlyCut } from './cache-cuts.ts';
 import type { ContextConfig } from '../records/context-record.ts';
 import { afterLastAnswer } from '../../messages/must-keep.ts';
-import { isAnswer } from './find-kept.ts';
+import { isAnswer } from './kept/find-kept.ts';
 import { findPinned, type FirstMessages } from './first-messages.ts';
 import { largeResultLimit } from './floor.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';

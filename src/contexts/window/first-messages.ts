@@ -18,11 +18,11 @@ import type { ContextConfig } from '../records/context-record.ts';
 import { rowParts } from '../records/message.ts';
 import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
-import { findEarlierDirectives, findKept } from './find-kept.ts';
+import { findEarlierDirectives, findKept } from './kept/find-kept.ts';
 import { isOfModel } from './floor.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { withoutGuessedOutputs } from './guessed-outputs.ts';
-import { textExcerptOf } from './part-excerpts.ts';
+import { textExcerptOf } from './kept/part-excerpts.ts';
 import { agentTask, loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 

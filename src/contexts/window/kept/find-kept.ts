@@ -5,17 +5,17 @@
  * A context begins this search at `keptSince`: with its first turn of the gateway, or its first
  * directive or open call (standing-seqs.ts).
  */
-import { textOf } from '../../base/codec.ts';
-import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
+import { textOf } from '../../../base/codec.ts';
+import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../../base/json.ts';
 import {
   afterLastAnswer,
   ascending,
   isProgramsKind,
   leavesOpen,
   standingMessages,
-} from '../../messages/must-keep.ts';
-import { classifyPart } from '../../messages/tool-parts.ts';
-import { forEachSeq, holds, lastOf, within, type SeqRanges } from '../../base/seq-ranges.ts';
+} from '../../../messages/must-keep.ts';
+import { classifyPart } from '../../../messages/tool-parts.ts';
+import { forEachSeq, holds, lastOf, within, type SeqRanges } from '../../../base/seq-ranges.ts';
 import {
   messageOf,
   RoleKind,
@@ -24,18 +24,18 @@ import {
   type MessageRow,
   type NewMessage,
   type Place,
-} from '../records/message.ts';
-import { untagged } from '../records/part-tags.ts';
+} from '../../records/message.ts';
+import { untagged } from '../../records/part-tags.ts';
 import {
   liveRanges,
   replacementPlaces,
   SPAN_MAX,
   type WindowState,
-} from '../records/window-state.ts';
+} from '../../records/window-state.ts';
 import { DecidingReader, isDeciding, mayStand } from './deciding-parts.ts';
-import { earlierDirectives, isEarlierDirectiveKind } from './earlier-directives.ts';
-import { isOfModel } from './floor.ts';
-import type { RowSource } from './window-items.ts';
+import { earlierDirectives, isEarlierDirectiveKind } from '../earlier-directives.ts';
+import { isOfModel } from '../floor.ts';
+import type { RowSource } from '../window-items.ts';
 
 /**
  * Limit of each kind of kept messages, because the stored window lists each seq. A cut never drops

@@ -3,8 +3,8 @@
  * would hold the event loop for seconds.
  * Apply reads these excerpts, so a change of them needs a new command format.
  */
-import { encodeUtf8, readUtf8, textOf } from '../../base/codec.ts';
-import { afterSpace, forEachMember, parseOr, SIGNS, type JsonObject } from '../../base/json.ts';
+import { encodeUtf8, readUtf8, textOf } from '../../../base/codec.ts';
+import { afterSpace, forEachMember, parseOr, SIGNS, type JsonObject } from '../../../base/json.ts';
 
 /** So much of each end of a long text is read. */
 const TEXT_END_BYTES = 16 * 1024;

@@ -2,13 +2,16 @@
  * Reads a stored message as far as src/messages/must-keep.ts needs it, in bounded time.
  * Apply reads these rules, so a change of them needs a new command format.
  */
-import { hash } from 'node:crypto';
-import { textOf } from '../../base/codec.ts';
-import { asObject, parseOr, type JsonObject } from '../../base/json.ts';
-import { isDirectiveKind, type DirectiveMessage } from '../../messages/directives.ts';
-import { DECIDING_FIELDS, STANDING_TOOL_PART, standingMessages } from '../../messages/must-keep.ts';
-import { PartRole, RoleKind, type NewMessage, type PartInfo } from '../records/message.ts';
-import { untagged } from '../records/part-tags.ts';
+import { textOf } from '../../../base/codec.ts';
+import { asObject, parseOr, type JsonObject } from '../../../base/json.ts';
+import { isDirectiveKind, type DirectiveMessage } from '../../../messages/directives.ts';
+import {
+  DECIDING_FIELDS,
+  STANDING_TOOL_PART,
+  standingMessages,
+} from '../../../messages/must-keep.ts';
+import { PartRole, RoleKind, type NewMessage, type PartInfo } from '../../records/message.ts';
+import { untagged } from '../../records/part-tags.ts';
 import { excerptOf, membersAt } from './part-excerpts.ts';
 
 /** A longer part is scanned at once: to filter it first would cost nearly as much again. */
@@ -36,7 +39,7 @@ export function mayStand({ roleKind, parts, partsText }: NewMessage): boolean {
 
 /**
  * Of calls and results it reads excerpts. It parses directives until PARSED_BYTES_MAX is used up.
- * Any other directive is read as its digest, so it can replace only its own copies.
+ * Any other directive is read as one text, so it can replace only its own copies.
  */
 export class DecidingReader {
   #bytesLeft = PARSED_BYTES_MAX;
@@ -58,13 +61,13 @@ export class DecidingReader {
 
   #part(type: string, json: Uint8Array): JsonObject {
     if (!isDirectiveKind(type)) return excerptOf(json, DECIDING);
-    return this.#parse(json) ?? { type, tool: hash('sha256', json) };
+    return this.#parse(json) ?? { type, tool: textOf(json) };
   }
 
   #metadata(json: Uint8Array): JsonObject {
     if (!DIRECTIVE_SPELLING.test(textOf(json))) return {};
-    const digest = () => ({ fastpaca_spelling: { message: { tools: [hash('sha256', json)] } } });
-    return this.#parse(json) ?? digest();
+    const whole = () => ({ fastpaca_spelling: { message: { tools: [textOf(json)] } } });
+    return this.#parse(json) ?? whole();
   }
 
   #parse(json: Uint8Array): JsonObject | undefined {

@@ -5,15 +5,15 @@
  *
  * Earlier command formats kept no such list. So the first write of a later format reads the window.
  */
-import { addRange, gaps, rangesOf, type SeqRanges } from '../../base/seq-ranges.ts';
-import type { ContextHeader } from '../records/context-record.ts';
-import { hasRule } from '../records/format-rules.ts';
-import { messageOf, type NewMessage } from '../records/message.ts';
-import type { Target } from '../records/outcome.ts';
-import { replacementPlaces } from '../records/window-state.ts';
+import { addRange, gaps, rangesOf, type SeqRanges } from '../../../base/seq-ranges.ts';
+import type { ContextHeader } from '../../records/context-record.ts';
+import { hasRule } from '../../records/format-rules.ts';
+import { messageOf, type NewMessage } from '../../records/message.ts';
+import type { Target } from '../../records/outcome.ts';
+import { replacementPlaces } from '../../records/window-state.ts';
 import { DecidingReader } from './deciding-parts.ts';
 import { seqsIn } from './find-kept.ts';
-import { RowSource } from './window-items.ts';
+import { RowSource } from '../window-items.ts';
 
 /** Beyond this number, the oldest ranges become one. */
 const RANGES_MAX = 32;
