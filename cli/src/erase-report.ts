@@ -13,7 +13,7 @@ export interface Matches {
 
 export interface Found {
   readonly tenant: string | null;
-  /** null: the key may not list them. */
+  /** null: they cannot be listed. */
   readonly matches: Matches | null;
 }
 

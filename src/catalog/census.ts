@@ -5,6 +5,7 @@ import {
   decodeListedHeader,
   DEFERRED_TABLES,
   isIdleBefore,
+  isLongTerm,
   leftoversTerm,
   mayHaveHadTerms,
   personAmong,
@@ -15,6 +16,7 @@ import {
   storedTerms,
   tenantOf,
   tenantTerm,
+  unindexedTerms,
   updatedBeforePurge,
   type Rows as ContextRows,
 } from '../contexts/index.ts';
@@ -25,8 +27,9 @@ import { GroupRead, readHostedGroups, type GroupRequest, type GroupRouter } from
 import { contextsWithin, GroupTerms, hasStatus, listedHeaderOf } from './context-scan.ts';
 import type { Found, ListedRows } from './context-scan.ts';
 import type { Position, ListSelection } from '../queries/index.ts';
+import type { GroupIndex } from './indexes/group-index.ts';
 import type { IndexReader } from './indexes/indexes.ts';
-import { unattributedList } from './indexes/layout.ts';
+import { unattributedList, unindexedList } from './indexes/layout.ts';
 import { findByTime } from './time-order.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { pages } from '../base/pages.ts';
@@ -74,7 +77,7 @@ export interface Findings {
   readonly count: number;
   /** Stored ids of some of them. */
   readonly ids: readonly string[];
-  /** A replica or the archive may still have rows of a purged one. */
+  /** A replica or the archive may still have rows of a purged one, or an index is being rebuilt. */
   readonly isPurging: boolean;
   /** Some that may have matched, and whose bytes wait for a sweep. */
   readonly expired?: readonly string[];
@@ -129,9 +132,15 @@ export class Census {
         : longestIdle(this.#options, group, { ...sought, updatedBefore });
     return readHostedGroups(router, { groups, deadline }, async () => {
       const census = { count: 0, ids: [] as string[], expired: [] as string[], isPurging: false };
+      const hasFields = isForErasure && terms.some((term) => personAmong([term]) === null);
+      const indexes = hasFields ? await this.#options.indexes?.update(groups) : undefined;
       await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
         const all = filter === undefined ? (GroupTerms.read(rows, group, indexed)?.count ?? 0) : 0;
         const ids = isForErasure ? await find(group) : [];
+        const index = indexes?.get(group);
+        if (index && ids.length === 0)
+          ids.push(...(await unindexed({ rows, index }, group, sought)));
+        if (indexes && !index) census.isPurging = true;
         census.count += Math.max(all, ids.length);
         census.ids.push(...ids);
         // In the order of the stages, so that a context that moves on meanwhile is still found.
@@ -195,6 +204,30 @@ async function unpurged(
   return ids.slice(0, limit);
 }
 
+/** The first contexts of a group that match by a field which the metadata index lacks. */
+async function unindexed(
+  { rows, index }: { readonly rows: Rows; readonly index: GroupIndex },
+  group: number,
+  filter: Filter,
+): Promise<string[]> {
+  const { prefix, terms } = filter;
+  const kind = terms.some(isLongTerm) ? 'long' : 'short';
+  const range = {
+    prefix: unindexedList(kind, tenantOf(prefix)) + plainId(prefix),
+    limit: READ_ROWS,
+  };
+  const listed = pages<{ key: string }>(READ_ROWS, (last) =>
+    index.rows.scan({ ...range, above: last?.key }),
+  );
+  for await (const page of listed) {
+    const ids = page
+      .map(({ key }) => prefix + key)
+      .filter((id) => isMatch(rows, group, id, filter));
+    if (ids.length > 0) return ids;
+  }
+  return [];
+}
+
 /** Of the filter's person. Other terms are ignored, because the metadata may have changed since. */
 async function firstLeftovers(rows: Rows, group: number, filter: Filter): Promise<string[]> {
   const { prefix } = filter;
@@ -211,14 +244,10 @@ async function firstLeftovers(rows: Rows, group: number, filter: Filter): Promis
 async function longestIdle(
   sources: Pick<CensusOptions, 'rows' | 'indexes'>,
   group: number,
-  { prefix, terms, updatedBefore: timeMs }: Required<Filter>,
+  filter: Required<Filter>,
 ): Promise<string[]> {
-  const get = sources.rows.get.bind(sources.rows, group);
-  const matches = (id: string): boolean => {
-    const header = listedHeaderOf(sources.rows, group, id);
-    if (!header || !isIdleBefore({ get }, id, { header, timeMs })) return false;
-    return hasTerms({ get }, id, terms);
-  };
+  const { prefix, terms, updatedBefore: timeMs } = filter;
+  const matches = (id: string): boolean => isMatch(sources.rows, group, id, filter);
   const query = { prefix, terms, status: null, order: 'updated_at', descending: false } as const;
   for (let after: Position | null = null; ;) {
     const page: Found = await findByTime(sources, [group], {
@@ -230,6 +259,15 @@ async function longestIdle(
     after = page.through;
     if (ids.length > 0 || after === null || after.time >= timeMs) return ids;
   }
+}
+
+function isMatch(rows: Rows, group: number, id: string, filter: Filter): boolean {
+  const { terms, updatedBefore: timeMs } = filter;
+  const get = rows.get.bind(rows, group);
+  const header = listedHeaderOf(rows, group, id);
+  if (!header) return false;
+  if (timeMs !== undefined && !isIdleBefore({ get }, id, { header, timeMs })) return false;
+  return hasTerms({ get }, id, terms);
 }
 
 /** Before LIFE_FORMAT, a purged unfinished fork stayed in the index, and its id can be reused. */
@@ -244,7 +282,8 @@ function hasTerms(
   const own = storedTerms(tenantOf(context), config);
   return terms.every((term) => {
     const person = personAmong([term]);
-    return person === null ? own.has(term) : shareOf(rows, { context, config }, person) !== 'none';
+    if (person !== null) return shareOf(rows, { context, config }, person) !== 'none';
+    return own.has(term) || unindexedTerms(tenantOf(context), config).includes(term);
   });
 }
 

@@ -42,7 +42,8 @@ export function screen(
   const { type, context, origin } = commandHead(plain);
   const isLate = origin !== undefined && origin.beganAt < newestFence(stored, proposed);
   const late = isLate ? decodeCommand(plain) : null;
-  if (late !== null && isFenced(stored, late, proposed)) return { ok: false, code: 'write_fenced' };
+  if (late !== null && isFenced(stored, { command: late, format: formatOf(plain) }, proposed))
+    return { ok: false, code: 'write_fenced' };
   if (type === undefined || !hasContent(type)) return null;
   // A copy or a restore has another context's content, whose erasure does not clean this group.
   const isCopy = type === 'copy' || type === 'restore';

@@ -444,7 +444,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'ignore-fence': {
     source: 'src/contexts/commands/apply.ts',
-    from: 'isFenced(tx.stored, command)',
+    from: 'isFenced(tx.stored, tx)',
     to: 'false',
     file: 'test/contexts/erasure/people.test.ts',
     test: 'a write that began before the erasure of its person is refused',

@@ -212,12 +212,16 @@ function prefixesOf({ access }: Session, asked: string | undefined): readonly st
   return prefixes;
 }
 
-/** null if the key may not list them. */
+/** null if the key may not list them, or a filter is too long for a listing. */
 async function matchesOf(
   session: Session,
   { idle, ...query }: EraseFilters,
 ): Promise<Matches | null> {
   if (!session.access.rights.includes('read')) return null;
+  // It loads the state machine, which would slow down the start of every command.
+  const fields = Object.entries(query.metadata ?? {});
+  const contexts = fields.length === 0 ? null : await import('../../../src/contexts/index.ts');
+  if (fields.some(([key, value]) => contexts?.metadataTerm(key, value) === null)) return null;
   const matches = { whole: [] as string[], part: [] as string[], withOthers: [] as string[] };
   const order = idle === undefined ? {} : ({ order: 'updated_at', direction: 'asc' } as const);
   for await (const entry of eachContext(session, { ...query, ...order })) {

@@ -9,11 +9,13 @@ import {
   incarnationOf,
   labelledFields,
   isFullyCold,
+  isLongTerm,
   isLost,
   isVisible,
   lacksCalls,
   lastMessageAt,
   needsCompaction,
+  unindexedTerms,
 } from '../../contexts/index.ts';
 import type { ContextConfig, ContextHeader, ModelCall, Rows } from '../../contexts/index.ts';
 import { rowsOf, type Storage } from '../../storage/index.ts';
@@ -95,6 +97,7 @@ export function describe(
     changeIndex: header.changeIndex ?? -1,
     predatesAuthors: config?.ownership?.predatesAuthors ?? true,
     calls: NO_CALLS,
+    ...unindexedIn(config),
     ...(isLost(header) && { isLost: true }),
   };
   return { entry, app: app ?? '' };
@@ -104,6 +107,11 @@ export function describe(
 export function purgedEntry(header: ContextHeader | null): Entry | null {
   if (header?.changeIndex === undefined) return null;
   return { ...UNLISTED, changeIndex: header.changeIndex };
+}
+
+function unindexedIn(config: ContextConfig | null): Pick<Entry, 'unindexed'> {
+  const kinds = unindexedTerms('', config).map((term) => (isLongTerm(term) ? 'long' : 'short'));
+  return kinds.length === 0 ? {} : { unindexed: [...new Set(kinds)] };
 }
 
 function followsOf(config: ContextConfig | null, app: string | undefined): number {

@@ -12,6 +12,8 @@
  *   w  time id                 list of contexts with work for a new leader; the time is 0
  *   f  tenant index id         list by the Raft index of the last change, for the feed
  *   p  tenant id               list of contexts that began before messages had authors
+ *   m  tenant id               list of contexts with short fields that the metadata index lacks
+ *   l  tenant id               list of contexts with fields that are too long for that index
  *   a  tenant app              counts of an application's contexts, by the settings that they follow
  *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
  *
@@ -38,7 +40,7 @@ import type { Run } from '../../prices/index.ts';
 import type { Position } from '../../queries/index.ts';
 
 /** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
-export const LAYOUT_VERSION = 6;
+export const LAYOUT_VERSION = 7;
 export { APP_FIELD };
 export const SUMMARY_KEY = 'M';
 export const ENTRIES = 'e';
@@ -49,6 +51,9 @@ export const ORDER_BITS = { created_at: 0, updated_at: 1, last_message_at: 2 } a
 export const DELETED_BIT = 4;
 /** The settings of its application that a context has. */
 export const FOLLOWS_BITS = { ttl: 1, policy: 2 } as const;
+/** The lists of contexts with fields that only erasures see. */
+export const UNINDEXED = { short: 'm', long: 'l' } as const;
+export type Unindexed = keyof typeof UNINDEXED;
 export type TimeOrder = keyof typeof ORDER_BITS;
 
 const SPAN_DAYS = 16;
@@ -120,8 +125,12 @@ const BASE_ENTRY = record({
   predatesAuthors: BOOL,
   calls: CALLS,
 });
-/** Only lost contexts have `isLost`. */
-const ENTRY = withTrailing(BASE_ENTRY, 'isLost', BOOL);
+/** Only contexts in such lists have `unindexed`, and only lost ones `isLost`. */
+const ENTRY = withTrailing(
+  withOptional(BASE_ENTRY, 'unindexed', list(oneOf<Unindexed>('short', 'long'))),
+  'isLost',
+  BOOL,
+);
 export interface Entry extends ValueOf<typeof ENTRY> {}
 export const ENTRY_ROW = row(ENTRY);
 
@@ -158,6 +167,10 @@ export function changeList(tenant: string): string {
 
 export function unattributedList(tenant: string): string {
   return `p${tenant}\0`;
+}
+
+export function unindexedList(kind: Unindexed, tenant: string): string {
+  return `${UNINDEXED[kind]}${tenant}\0`;
 }
 
 export function followersKey(tenant: string, scope: string): string {
@@ -215,6 +228,8 @@ export function listRows(context: string, entry: Entry | null): Map<string, numb
   const at = (time: number): string => timeKey(time) + plainId(context);
   const status = entry.status === 'active' ? 0 : DELETED_BIT;
   if (changeIndex >= 0) rows.set(changeList(tenant) + at(changeIndex), status);
+  for (const kind of entry.unindexed ?? [])
+    rows.set(unindexedList(kind, tenant) + plainId(context), 0);
   if (entry.status === 'hidden') return rows;
   if (entry.predatesAuthors) rows.set(unattributedList(tenant) + plainId(context), 0);
   const created = at(updatedAt - creationAge);

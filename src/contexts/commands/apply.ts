@@ -45,7 +45,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
 function runEntry(tx: Transaction, command: Command): Reply {
   const row = rowOf(command);
   if (row.kind === 'group') return row.run(tx, command);
-  if (isFenced(tx.stored, command)) return refuse('write_fenced');
+  if (isFenced(tx.stored, tx)) return refuse('write_fenced');
   if (command.context === '' || plainId(command.context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   const { rows: before, header } = tx;
   const refusal = isCold(header) ? row.cold(tx, header) : null;

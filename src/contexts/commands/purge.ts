@@ -102,7 +102,7 @@ export function erase(tx: Transaction, cause: 'purge' | 'expiry', format = tx.fo
     { table: 'config', context, key: '', value: null },
     listing('unarchived', context, false),
     listing('expiring', context, false),
-    hasRule(format, 'purgeFingerprints') ? { table: stage, context, key: '', value: termFingerprints(context, labels) } : listing('purging', context, true),
+    hasRule(format, 'purgeFingerprints') ? { table: stage, context, key: '', value: termFingerprints(context, labels, format) } : listing('purging', context, true),
     ...indexWrites(rows, context, labels, null),
     ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
   ]);

@@ -173,6 +173,8 @@ const FIRST_FORMAT = {
   contributions: CHOICE_FORMAT,
   /** A purged header keeps a hash of its owner (family.ts), and `erase_copied` and `mark` exist. */
   familyOwners: CHOICE_FORMAT,
+  /** Fences and the fingerprints of a purge cover fields that the index lacks (metadata-index.ts). */
+  erasureByAllFields: CHOICE_FORMAT,
   /** Cuts keep open calls, directives and an agent's task (src/messages/must-keep.ts). */
   keptByCuts: CHOICE_FORMAT,
   /**

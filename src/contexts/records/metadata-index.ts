@@ -5,6 +5,7 @@
  */
 import { list, nullable, record, row, STRING, UINT, textOf } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
+import { hasRule } from './format-rules.ts';
 import type { Rows, Write } from './tables.ts';
 import { APP_FIELD, USER_FIELD, type Labels } from './people/ownership.ts';
 import { plainId, storedId, tenantOf, tenantTerm } from './tenants.ts';
@@ -36,7 +37,31 @@ const FINGERPRINTS = row(list(UINT));
 
 /** Numbers and booleans count as their text. JSON leaves no control characters, which storage keys cannot hold. */
 export function metadataTerm(key: string, value: string): string | null {
-  return key.length + value.length > TERM_LENGTH_MAX ? null : JSON.stringify([key, value]);
+  return key.length + value.length > TERM_LENGTH_MAX ? null : fieldTerm(key, value);
+}
+
+/** As `metadataTerm`, for a field of any length. Only erasures find the long ones. */
+export function fieldTerm(key: string, value: string): string {
+  return JSON.stringify([key, value]);
+}
+
+/** Whether the stored term is of a field that is too long for the index. */
+export function isLongTerm(term: string): boolean {
+  const pair = parseOr(plainId(term), null);
+  return Array.isArray(pair) && metadataTerm(String(pair[0]), String(pair[1])) === null;
+}
+
+/** The stored terms of the fields beyond the limits of the index, by which an erasure must still find the context. */
+export function unindexedTerms(tenant: string, labels: Labels | null): string[] {
+  // Shorter metadata has neither too many fields nor a long one.
+  if (labels === null || labels.metadataText.length <= TERM_LENGTH_MAX) return [];
+  const indexed = indexedFields(labels.metadataText);
+  return scalarFields(labels.metadataText).flatMap(([key, value]) => (indexed.has(key) ? [] : storedId(tenant, fieldTerm(key, value))));
+}
+
+/** The stored terms by which an erasure in this command format finds a context. */
+export function erasureTerms(tenant: string, labels: Labels | null, format: number): string[] {
+  return [...storedTerms(tenant, labels), ...(hasRule(format, 'erasureByAllFields') ? unindexedTerms(tenant, labels) : [])];
 }
 
 /** The longest id of a person that a filter can name. */
@@ -96,8 +121,8 @@ export function indexWrites(rows: Source, context: string, before: Labels | null
  * Row of a purged context in the table `purging`: 16 bits of each of its terms, too few to restore one. An erasure by metadata thus
  * waits for the contexts that it matched, and not for all purges of a busy store.
  */
-export function termFingerprints(context: string, labels: Labels | null): Uint8Array {
-  const terms = [...storedTerms(tenantOf(context), labels)];
+export function termFingerprints(context: string, labels: Labels | null, format: number): Uint8Array {
+  const terms = erasureTerms(tenantOf(context), labels, format);
   return FINGERPRINTS.encode([...terms, ...(labels?.ownership?.hasAuthors === true ? [ANY_AUTHOR] : [])].map(fingerprintOf));
 }
 
@@ -145,20 +170,20 @@ export function labelledFields(labels: Labels | null | undefined): ReadonlyMap<s
 /** The fields that filters match, with their values as text. */
 export function indexedFields(metadata: Uint8Array | null): ReadonlyMap<string, string> {
   const fields = new Map<string, string>();
-  for (const [key, value] of fieldsOf(metadata)) {
-    if (typeof value !== 'string' && typeof value !== 'number' && typeof value !== 'boolean') continue;
-    if (key.length + String(value).length <= TERM_LENGTH_MAX) fields.set(key, String(value));
+  for (const [key, value] of scalarFields(metadata)) {
+    if (key.length + value.length <= TERM_LENGTH_MAX) fields.set(key, value);
     if (fields.size === TERMS_MAX) break;
   }
   return fields;
 }
 
-function fieldsOf(metadata: Uint8Array | null): [string, unknown][] {
+function scalarFields(metadata: Uint8Array | null): [string, string][] {
   // `{}`
   if (metadata === null || metadata.length <= 2) return [];
   // The edge lets only objects pass, but no command may break a replica.
   const value = parseOr(textOf(metadata), null);
-  return typeof value === 'object' && value !== null ? Object.entries(value) : [];
+  const fields: [string, unknown][] = typeof value === 'object' && value !== null ? Object.entries(value) : [];
+  return fields.filter(([, each]) => typeof each !== 'object').map(([key, each]) => [key, String(each)]);
 }
 
 export function termAddition(rows: Source, term: string, context: string): Write[] {

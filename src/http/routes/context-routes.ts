@@ -5,7 +5,7 @@ import { seqsOf } from '../../base/seq-ranges.ts';
 import { FairQueue } from '../../base/fair-queue.ts';
 import { scopeWithin } from '../../base/rights.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
-import { leftoversTerm, metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
+import { fieldTerm, leftoversTerm, metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
 import { LIST_ORDERS, withField, type IdScope, type Patterns } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
@@ -71,7 +71,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     query: {
       prefix: { type: 'string', description: 'Only contexts whose id starts with it. Not empty.' },
       user: { ...USER, description: 'Erases the contexts of this person, and her messages in those that others share.' },
-      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty. Without user, the key user_id stands for it.' },
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this top-level field, also beyond the limits of a listing. Not empty. Without user, the key user_id stands for it.' },
       updated_before: { type: 'string', description: 'Only contexts whose updated_at is before this time: RFC 3339, or a day in UTC. Not in the future.' },
       purge: { type: 'boolean', const: true, description: 'Send purge=true: this call erases permanently.' },
     },
@@ -94,9 +94,12 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const updatedBefore = timeOf('updated_before', request.query.updated_before);
     assertNarrowing(request.query, updatedBefore);
     if (!purge) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
-    const user = request.query.user ?? metadata.get(USER_FIELD) ?? null;
+    const named = metadata.get(USER_FIELD) ?? null;
+    // A longer id names no person, and is a field like any other.
+    const user = request.query.user ?? (named !== null && named.length <= PERSON_LENGTH_MAX ? named : null);
     const others = [...metadata].filter(([key, value]) => key !== USER_FIELD || value !== user);
-    const terms = [...storedTerms(grant, new Map(others)), ...userTerms(grant, user)];
+    const fields = checkFilters(new Map(others)).map(([key, value]) => storedId(grant.tenant, fieldTerm(key, value)));
+    const terms = [...fields, ...userTerms(grant, user)];
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms, ...(updatedBefore !== null && { updatedBefore }) };
     const { complete, purged, redacted, contexts, ...doubts } = await erasures.run(() => deps.clientOf(request), () => eraser.erase(grant.tenant, filter));
     const counts = { purged, ...(user !== null && { redacted }) };

@@ -62,3 +62,30 @@ test('an erasure warns only if it covers a context that is older than authors', 
   assert.deepEqual(await erase('user=bob&prefix=new-'), { status: 204, isWarned: false });
   assert.deepEqual(await erase('user=bob'), { status: 204, isWarned: true });
 });
+
+const MANY = Array.from({ length: 70 }, (_, i) => `f${i}: ${i}`).join(', ');
+const LONG = 'x'.repeat(300);
+
+for (const [id, metadata, query] of [
+  ['70th', `${MANY}, shop: north`, 'shop=north'],
+  ['long', `note: ${LONG}`, `note=${LONG}`],
+  ['long-user', `user_id: ${LONG}`, `user_id=${LONG}`],
+] as const) {
+  test(`an erasure finds, awaits and fences a field that the index lacks: ${id}`, async () => {
+    const late = '| fastpaca-retry-age: 5000';
+    const erasure = `DELETE /contexts?purge=true&metadata.${query}`;
+    await play(
+      app,
+      id,
+      `${erasure} => 204
+      wait 1000
+      PUT ~ {metadata: {${metadata}}} ${late} => 409 reason: erased
+      PUT ~ {metadata: {${metadata}}} => 201
+      PUT ~-other {metadata: {${MANY}, shop: south, note: y${LONG}}} => 201
+      ${erasure} => 202 purged: 1
+      ${erasure} => 202 purged: 0
+      GET ~ => 404
+      GET ~-other => 200`,
+    );
+  });
+}

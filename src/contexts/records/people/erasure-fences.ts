@@ -12,9 +12,9 @@
  *                                 leader does not propose it (src/replication/keep-out-of-log.ts).
  */
 import { BOOL, list, record, row, UINT, type ValueOf } from '../../../base/codec.ts';
-import type { Command, CommandOf } from '../commands.ts';
+import { COMMAND_FORMAT, type Command, type CommandOf } from '../commands.ts';
 import { decodeMessageRow } from '../message.ts';
-import { hashOf, storedTerms } from '../metadata-index.ts';
+import { erasureTerms, hashOf } from '../metadata-index.ts';
 import { contributorsIn } from './contributions.ts';
 import { namesIn, type Labels } from './ownership.ts';
 import type { Rows, Write } from '../tables.ts';
@@ -36,6 +36,11 @@ const FENCES = row(list(FENCE));
  * row.
  */
 const NEWEST = row(UINT);
+
+interface Formatted {
+  readonly command: Command;
+  readonly format: number;
+}
 
 type Source = Pick<Rows, 'get'>;
 
@@ -98,10 +103,14 @@ export function newestFence(rows: Source, proposed: readonly Fence[] = []): numb
  * Whether a fence refuses the command: since its request began, an erasure has covered a person
  * that it names or the context that it would create.
  */
-export function isFenced(rows: Rows, command: Command, proposed: readonly Fence[] = []): boolean {
+export function isFenced(
+  rows: Rows,
+  { command, format }: Formatted,
+  proposed: readonly Fence[] = [],
+): boolean {
   const { origin } = command;
   if (origin === undefined || origin.beganAt >= newestFence(rows, proposed)) return false;
-  const own = hashesOf(rows, command);
+  const own = hashesOf(rows, { command, format });
   const stored = [...new Set(own.map(bucketOf))].flatMap((key) => fencesIn(rows, key));
   return [...stored, ...proposed]
     .filter(({ atMs, isFinal }) => atMs > origin.beganAt && isFinal)
@@ -116,7 +125,7 @@ function fencesIn(rows: Source, bucket: string) {
   return FENCES.decode(rows.get('fence', '', bucket)) ?? [];
 }
 
-function hashesOf(rows: Rows, command: Command): number[] {
+function hashesOf(rows: Rows, { command, format }: Formatted): number[] {
   const { context } = command;
   const tenant = tenantOf(context);
   const people = peopleIn(command).map((person) => personHash(tenant, person));
@@ -124,17 +133,24 @@ function hashesOf(rows: Rows, command: Command): number[] {
   // Filter hashes matter only for a command that creates its context. If the context exists, the
   // erasure finds and purges it, and a purged context refuses late writes anyway.
   if (settings === null || rows.header(context) !== undefined) return people;
-  return [...people, ...contextHashes(context, { metadataText: new Uint8Array(), ...settings })];
+  return [
+    ...people,
+    ...contextHashes(context, { metadataText: new Uint8Array(), ...settings }, format),
+  ];
 }
 
 /** A filter matches the context if all its `filterHashes` are among these. */
-export function contextHashes(context: string, labels: Labels | null): number[] {
+export function contextHashes(
+  context: string,
+  labels: Labels | null,
+  format = COMMAND_FORMAT,
+): number[] {
   const tenant = tenantOf(context);
   const id = plainId(context);
   const prefixes = Array.from({ length: id.length + 1 }, (_, end) => id.slice(0, end));
   return [
     ...prefixes.map((prefix) => prefixHash(storedId(tenant, prefix))),
-    ...Array.from(storedTerms(tenant, labels), termHash),
+    ...erasureTerms(tenant, labels, format).map(termHash),
   ];
 }
 
