@@ -6,6 +6,7 @@ import {
   skeletonOf,
   WITH_SKELETON,
   type ArchiveErasure,
+  type Keeps,
   type MessageRow,
 } from '../src/contexts/records/index.ts';
 import { splitRow } from './archived-rows.ts';
@@ -73,7 +74,7 @@ function erase(
     case 'context':
       return eraseContext(client, context, incarnation);
     case 'messages':
-      return eraseMessages(client, erasure, render);
+      return eraseMessages(client, erasure, { render, keepsOf: () => erasure.keeps });
     case 'calls':
       return eraseCallsBefore(client, { context, version: upto, incarnation });
     case 'images':
@@ -102,11 +103,16 @@ async function eraseContext(client: Queryable, context: string, purgedAt: number
   }
 }
 
+interface Erasing {
+  readonly render: RenderMessage;
+  readonly keepsOf: (seq: number, head: MessageRow) => Keeps | undefined;
+}
+
 /** Replaces the messages by rows without content. */
-async function eraseMessages(
+export async function eraseMessages(
   client: Queryable,
-  { context, from, upto, incarnation, keeps }: ArchiveErasure,
-  render: RenderMessage,
+  { context, from, upto, incarnation }: ArchiveErasure,
+  { render, keepsOf }: Erasing,
 ): Promise<void> {
   for (let next = from; ;) {
     const range = [context, next, upto, incarnation];
@@ -117,6 +123,7 @@ async function eraseMessages(
     const messages = rows.flatMap(({ seq, rowHead, role, hasContent }) => {
       const head = decodeMessageHead(rowHead);
       if (head === null) throw new Error(`archived message ${seq} has an invalid row head`);
+      const keeps = keepsOf(seq, head);
       if (!hasContent && !needsErasing(head, keeps)) return [];
       return splitRow(seq, erasedRow(head, skeletonOf(head, keeps, role)), render);
     });

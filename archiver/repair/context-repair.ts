@@ -8,13 +8,15 @@ import {
   erasedSeqs,
   incarnationOf,
   isVisible,
+  keepsOnceMore,
   type ArchiveErasure,
   type ContextHeader,
+  type MessageRow,
   type Rows,
 } from '../../src/contexts/records/index.ts';
 import { contextState, type ArchiveNode } from '../backlog.ts';
 import { ArchivePages } from '../archive-reads.ts';
-import { eraseAll } from '../erasures.ts';
+import { eraseAll, eraseMessages } from '../erasures.ts';
 import { eraseFormerImages } from '../images/queries.ts';
 import type { ArchiveOptions } from '../options.ts';
 import type { Queryable } from '../postgres.ts';
@@ -150,10 +152,19 @@ export class ContextRepair {
   }
 
   async #eraseMessages(seqs: SeqRanges, incarnation: number): Promise<void> {
+    const { node } = this.#options;
+    const context = this.#context;
+    const keepsOf = (seq: number, row: MessageRow) => {
+      const rows = node.rowsOf(context);
+      const config = rows.config(context);
+      const isCleared = row.version <= (rows.header(context)?.clearedVersion ?? 0);
+      if (config === undefined || isCleared) return undefined;
+      return keepsOnceMore(rows, { context, config }, { seq, row });
+    };
     for (let i = 0; i < seqs.length; i += 2) {
       const range = { from: seqs[i] ?? 0, upto: (seqs[i + 1] ?? 0) - 1 };
-      const life = { context: this.#context, incarnation };
-      await this.#erase([archiveErasure('messages', { ...life, ...range })]);
+      const erasure = archiveErasure('messages', { context, incarnation, ...range });
+      await eraseMessages(this.#client, erasure, { render: node.renderMessage, keepsOf });
     }
   }
 

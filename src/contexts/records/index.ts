@@ -55,7 +55,7 @@ export {
   tracedAuthorRow,
   tracesOf,
 } from './people/authors.ts';
-export { shareOf, type Share } from './people/what-an-erasure-takes.ts';
+export { keepsOnceMore, shareOf, type Share } from './people/what-an-erasure-takes.ts';
 export { departedHashes, hasOutdatedDepartures } from './people/departures.ts';
 export { leftoversTerm } from './people/leftovers.ts';
 export {

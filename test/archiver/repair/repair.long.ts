@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
-import { decodeMessageHead, erasedRow } from '../../../src/contexts/records/index.ts';
 import { startArchivedCluster } from '../../support/archive/archived-cluster.ts';
 import { queryOnce } from '../../support/postgres/postgres.ts';
 import { call, until } from '../../support/processes.ts';
@@ -15,22 +14,6 @@ const DATABASE_URL = postgres.url.replace(/postgres$/, 'earlier');
 
 const has = async (rows: string, url = DATABASE_URL): Promise<boolean> =>
   (await queryOnce(url, `SELECT FROM ${rows}`)).length > 0;
-
-async function erasedHeads(url: string) {
-  const rows = await queryOnce(
-    url,
-    `SELECT context_id, row_head FROM messages WHERE role = '' ORDER BY context_id, seq`,
-  );
-  const erased = rows.map((row) => {
-    const head = decodeMessageHead(row['row_head'] as Buffer);
-    assert.ok(head);
-    return { context: row['context_id'], head };
-  });
-  return {
-    withoutSkeletons: erased.map(({ head }) => erasedRow(head)),
-    contextsWithSkeleton: erased.filter(({ head }) => head.skeleton).map(({ context }) => context),
-  };
-}
 
 async function send(method: string, path: string, body?: object) {
   const answer = await call(`${node.url}/v1/contexts/${path}`, method, body);
@@ -145,8 +128,8 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
   await until('the words', async () => !(await has('fastpaca_unindexed')));
   for (const rows of [
     `messages t WHERE role <> ''`,
-    // Their heads are compared below.
-    `(SELECT to_jsonb(m) - 'row_head' AS erased FROM messages m WHERE role = '') t`,
+    // With their skeletons, by which a later erasure finds the answers to an erased question.
+    `messages t WHERE role = ''`,
     'message_words t',
     'compactions t',
     'calls t',
@@ -158,11 +141,6 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
     assert.notDeepEqual(expected, []);
     assert.deepEqual(await queryOnce(DATABASE_URL, query), expected);
   }
-  const [original, repaired] = [await erasedHeads(postgres.url), await erasedHeads(DATABASE_URL)];
-  assert.deepEqual(repaired.withoutSkeletons, original.withoutSkeletons);
-  // An erasure that a repair repeats keeps no skeleton (people/skeletons.ts).
-  assert.deepEqual(original.contextsWithSkeleton, ['erased', 'spared']);
-  assert.deepEqual(repaired.contextsWithSkeleton, ['spared']);
   assert.equal(await has(`contexts WHERE id = 'unknown' AND status = 'active'`), true);
   const complaints = (await node.log()).match(
     /(context_(lost|salvaged)|archive_(rejected|incomplete|repair_failed)).*/g,

@@ -7,19 +7,16 @@
  *   its removal, or a rewind          its kind             its author, until that person is erased
  *   the erasure of its person         its kind             nothing
  *   a `clear`, or an earlier release  nothing              nothing
- *   a repair of the archive           nothing              nothing
  *
  * The command only records this choice in the list of pending erasures. The leader and the archiver
  * replace the rows later (src/jobs/message-erasure.ts, archiver/erasures.ts).
  */
 import type { Command } from '../../records/commands.ts';
-import { erasuresOf } from '../../records/erasures.ts';
-import { pendingKeeps, type Keeps } from '../../records/erasures.ts';
+import type { Keeps } from '../../records/erasures.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import type { MessageRow, Skeleton } from '../../records/message.ts';
 import type { Target } from '../../records/outcome.ts';
-import { ownershipOf, personOf } from '../../records/people/ownership.ts';
-import { shareOf } from '../../records/people/what-an-erasure-takes.ts';
+import { keepsOnceMore } from '../../records/people/what-an-erasure-takes.ts';
 import { skeletonOf } from '../../records/turns/message-kinds.ts';
 import type { Transaction } from '../transaction.ts';
 
@@ -48,8 +45,5 @@ export function skeletonToRestore(
   row: MessageRow,
 ): Skeleton | undefined {
   if (!hasRule(format, 'skeletons')) return undefined;
-  const author = personOf(row, ownershipOf(config));
-  const isForgotten = author === '' || shareOf(rows, { context, config }, author) === 'none';
-  const keeps = isForgotten ? 'kind' : pendingKeeps(erasuresOf(rows, context), seq);
-  return skeletonOf(row, keeps ?? 'author');
+  return skeletonOf(row, keepsOnceMore(rows, { context, config }, { seq, row }));
 }
