@@ -3,6 +3,7 @@ export { parseCostsCursor, withPrices } from './costs.ts';
 export { prefixIn, SUMMARY_SOURCE, type HistoryPrefix } from './history-prefix.ts';
 export { LongReads } from './long-reads.ts';
 export { ContextReads, type ContextReadsOptions, NO_CLIENT, type Reads } from './reads.ts';
+export { withPendingErasures } from './pending-erasures.ts';
 export { decodeLines } from './recall-need.ts';
 export { RenderCache } from './render-cache.ts';
 export { decodeSettings, decodeSlice, read } from './replica-reads.ts';

@@ -11,6 +11,7 @@ import { costsAnswer } from './costs.ts';
 import { openDrafts, renderDrafts } from './open-drafts.ts';
 import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type ChangeTimes, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextAbsent, messageNotFound, replyError } from '../queries/index.ts';
 import type { RenderCache } from './render-cache.ts';
+import { withPendingErasures } from './pending-erasures.ts';
 import { linesAnswer } from './recall-need.ts';
 import { summariesAnswer } from './stored-summaries.ts';
 import { pieceAnswer } from './summary-piece.ts';
@@ -33,7 +34,7 @@ export function read(rows: Rows, id: string, verb: ReadVerb, sources: ReadSource
   const config = rows.config(id);
   const header = rows.header(id);
   if (header === undefined || config === undefined) throw contextAbsent(id, header);
-  const result = readVerb(rows, id, verb, { config, header, ...sources });
+  const result = readVerb(withPendingErasures(rows, id), id, verb, { config, header, ...sources });
   return header.mayHaveAttachments ? { ...result, mayHaveAttachments: true } : result;
 }
 

@@ -7,6 +7,7 @@ import { decodeCompaction, editAt, hadVersion, isTrimmed, messageAt, needsCompac
 import { firstWhere } from '../base/binary-search.ts';
 import { ArchiveMiss, ArchivePages, joinRow, TieredRows, type ArchivedMessage, type ArchiveNeed } from '../../archiver/index.ts';
 import { messageRow, renderMessage } from '../queries/index.ts';
+import { withPendingErasures } from '../reads/index.ts';
 import { compactionFrame, contextFrame, gapFrame, messageFrame, removedFrame, rewoundFrame, versionFrame } from './frames.ts';
 import type { Frame } from './frames.ts';
 
@@ -49,7 +50,7 @@ export class LogReplay {
   /** Starts after version `cursor`, which is not above the context's version. */
   constructor(rows: Rows, options: { readonly context: string; readonly cursor: number; readonly withMessages: boolean; readonly hasArchive: boolean }) {
     this.stored = rows;
-    this.rows = this.fetched.over(rows);
+    this.rows = rows;
     this.context = options.context;
     this.version = options.cursor;
     this.withMessages = options.withMessages;
@@ -59,6 +60,7 @@ export class LogReplay {
   next(limits: ChunkLimits): Chunk {
     const frames: Frame[] = [];
     try {
+      this.rows = withPendingErasures(this.fetched.over(this.stored), this.context);
       return { frames, state: this.read(frames, limits) };
     } catch (error) {
       if (!(error instanceof ArchiveMiss)) throw error;
@@ -68,7 +70,6 @@ export class LogReplay {
       const isRead = need.what === 'image' ? !isRepeated : need.what === 'seqAfter' || need.from === this.nextSeq;
       // One version may need pages of an image and messages.
       if (isRead) this.fetched = new ArchivePages(need.what === 'image' ? undefined : this.fetched.image);
-      this.rows = this.fetched.over(this.stored);
       this.misses = (isRepeated ? this.misses : 0) + (need.what === 'image' ? 0 : 1);
       this.missedAt = this.version;
       return { frames, state: 'miss', miss: { need: error.need, fetched: this.fetched } };
