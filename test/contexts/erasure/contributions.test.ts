@@ -85,8 +85,8 @@ const METADATA: Record<string, [writes: [string, object][], left: string]> = {
     '{"pins":[2,1]}',
   ],
   "the store's own fields stay": [
-    [['ada', { app: 'shop', title: 'HERS', root_context: 'r' }]],
-    '{"app":"shop","root_context":"r"}',
+    [['ada', { app: 'shop', title: 'HERS', root_context: 'r', fastpaca_copy: true }]],
+    '{"app":"shop","root_context":"r","fastpaca_copy":true}',
   ],
 };
 

@@ -17,6 +17,7 @@ import { encodeUtf8, equalBytes, textOf } from '../../../base/codec.ts';
 import { afterSpace, elementTexts, isObject, memberTexts, parseOr } from '../../../base/json.ts';
 import { TOO_DEEP, valueEnd } from '../../../base/json.ts';
 import { addRange, forEachSeq, type SeqRanges } from '../../../base/seq-ranges.ts';
+import { COPY_FIELD } from '../copied-messages.ts';
 import type { Contributions, Contributors, MessageRow, NewMessage } from '../message.ts';
 import { hashOf } from '../metadata-index.ts';
 import { APP_FIELD, personOf, USER_FIELD, type Ownership } from './ownership.ts';
@@ -31,7 +32,7 @@ const SORTED_DEPTH_MAX = 64;
  */
 const SPLIT_BYTES_MAX = 64 * 1024;
 const COMMAND_BYTES_MAX = 512 * 1024;
-/** Ids by which the store files a context. They are nobody's words, and count as no value. */
+/** Fields by which the store files a context. They are nobody's words, and count as no value. */
 const FILING_FIELDS: ReadonlySet<unknown> = new Set([
   USER_FIELD,
   APP_FIELD,
@@ -39,6 +40,7 @@ const FILING_FIELDS: ReadonlySet<unknown> = new Set([
   'parent_session_id',
   'root_context',
   'continues',
+  COPY_FIELD,
 ]);
 
 export const NO_CONTRIBUTIONS: Contributions = { editor: '', contributors: [] };
