@@ -199,7 +199,7 @@ class OracleTest(unittest.IsolatedAsyncioTestCase):
     async def play_ours(self, seed: int, budget: int) -> Conversation:
         prefix = f"{uuid.uuid4()}/"
         ours = await self.play(
-            seed, lambda: FastpacaSessionService(self.client, prefix=prefix, settings={"budget": budget})
+            seed, lambda: FastpacaSessionService(self.client, prefix=prefix, settings={"budget": budget}, cache="none")
         )
         await assert_billed(seed, ours.script.ledger, self.client, f"{prefix}shop/ada/s")
         return ours
