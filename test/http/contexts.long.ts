@@ -456,7 +456,7 @@ table(
   POST ~/fork {id: source-early, at_seq: 2, metadata: {draft: true}} => 201 last_seq: 2, metadata: {draft: true}
   POST ~-early/messages {message: ${HI}, window: true} => 201 window.messages.id: [m1, m2, absent]
   POST ~-early/fork {id: source-twice} => 201 last_seq: 3
-  DELETE ~/messages/2 => 200 version: 7
+  DELETE ~/messages/2 => 200 version: 8
   POST ~/fork {id: source-all} => 201 last_seq: 5
   POST ~/fork {id: source-less} => 201 last_seq: 4
   GET ~-less/messages?limit=2 => 200 messages.id: [m1, m3], messages.seq: [1, 2], messages.version: [1, 2]

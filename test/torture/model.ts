@@ -24,7 +24,7 @@ export type State = Readonly<typeof EMPTY>;
 export const EMPTY = {
   status: 'active' as 'active' | 'tombstoned' | 'purged',
   hasSummaries: false,
-  /** The state is that of an erasure, which takes one more version if it withdraws a replacement. */
+  /** After an erasure or an edit, which takes one more version if it withdraws a replacement. */
   mayWithdraw: false,
   version: 0,
   /** After a restore, the next change skips the versions up to this one. */

@@ -72,7 +72,12 @@ export class Writer extends Client {
     const stored = [...chat.state.stored, entry];
     const path = `${chat.path}/messages/${seq}`;
     const requestAt = (version: number): Request => ['PUT', path, { message, if_version: version }];
-    await this.#writeIf(chat, requestAt, { messages, stored });
+    await this.#writeIf(chat, requestAt, {
+      messages,
+      stored,
+      mayWithdraw: mayHaveReplacement(chat),
+    });
+    await this.#learnVersion(chat);
   }
 
   async compact(chat: Conversation): Promise<void> {

@@ -14,6 +14,7 @@ import { hasRule } from '../records/format-rules.ts';
 import { removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
 import type { Changed } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseMessage } from './erase-messages.ts';
+import { withdrawOutdated } from './erase-replacements.ts';
 import { editAt } from '../records/window-history.ts';
 import { DecidingReader } from '../window/kept/deciding-parts.ts';
 import { KEPT_KIND_MAX } from '../window/kept/find-kept.ts';
@@ -123,6 +124,7 @@ function changeAndAdd(tx: Transaction, command: CommandOf<'append'>): Reply {
     isMetadata &&= replaced === 'metadata';
     return { seq, version: now.header.version + 1 };
   });
+  withdrawOutdated(tx, firstVersion);
   const changed = tx.target().header;
   const refusal = rowsNeeded(tx, start, changed.window);
   if (refusal !== null) return refusal;
@@ -184,6 +186,7 @@ export function edit(tx: Transaction, command: EditStep): Reply {
   // A message that was removed before can still be erased.
   if (changed === null && !(erases && new Removals(rows, context).versionOf(seq) > 0)) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   if (erases) eraseMessage(tx, seq);
+  else withdrawOutdated(tx, header.version + 1);
   if (changed === 'content' && !(command.isFollowed === true && tx.has('oneCutPerCommand'))) {
     const cut = addMessages(tx, { messages: [], idempotency: null }, { before: header, edited: message });
     return cut.ok ? reply() : cut;

@@ -12,6 +12,7 @@ import { hasRule } from '../records/format-rules.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { FOLLOWED_CUTS_MAX, windowFromRows } from '../window/far-rewind.ts';
 import { isOfModel, stepStarts } from '../window/floor.ts';
+import { isOutdated } from '../window/outdated-replacements.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind, rowLinks } from '../records/message.ts';
 import type { MessageRow, NewMessage, Place } from '../records/message.ts';
@@ -327,7 +328,8 @@ function rewoundWindow(target: Target, after: Rows, { toSeq, since }: { readonly
   // An erasure may have deleted the summary meanwhile. Then only reading the rest tells its sums.
   const made = then.replacementVersion;
   const isErasing = hasRule(format, 'erasedCompactions') && header.erasing && erasuresOf(rows, context).some(({ sinceVersion, version }) => made >= sinceVersion && made < version);
-  const hasSummary = made === 0 || (!isErasing && after.get('replacement', context, replacementKey(made, 0)) !== undefined);
+  const isStale = hasRule(format, 'outdatedReplacements') && isOutdated(target, { made, since });
+  const hasSummary = made === 0 || (!isErasing && !isStale && after.get('replacement', context, replacementKey(made, 0)) !== undefined);
   if (!hasSummary && countOf(liveRanges(then, lastSeq)) > 2 * SPAN_MAX) return remaining();
   const end = header.lastSeq + 1;
   const cuts = new Cuts(rows, context);

@@ -13,6 +13,7 @@ import { replacementPlaces, summaryPlace } from '../records/window-state.ts';
 import { Removals } from '../records/past-messages.ts';
 import { isTrimmed } from '../records/archive/archive-marks.ts';
 import { forEachSeq } from '../../base/seq-ranges.ts';
+import { isOutdated } from '../window/outdated-replacements.ts';
 import { lastCompaction } from '../window/refill.ts';
 import { takesSummaries } from '../window/summary-ranges.ts';
 import { RowSource } from '../window/window-items.ts';
@@ -88,6 +89,13 @@ function hasReplacementSince(tx: Transaction, version: number): boolean {
     if (cut.kind === 'compact' && cut.bySummary !== true && cut.replacementCount > 0) return true;
   }
   return true;
+}
+
+/** Withdraws the window's replacement if the edits since the version `since` have outdated it. */
+export function withdrawOutdated(tx: Transaction, since: number): void {
+  const target = tx.target();
+  const made = target.header.window.replacementVersion;
+  if (tx.has('outdatedReplacements') && isOutdated(target, { made, since })) withdraw(tx);
 }
 
 function withdraw(tx: Transaction): void {

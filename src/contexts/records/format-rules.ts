@@ -188,6 +188,8 @@ const FIRST_FORMAT = {
   roomsWithoutUser: CHOICE_FORMAT,
   /** Edits that shrink messages count towards a refill (window/refill.ts). */
   refillAfterEdits: CHOICE_FORMAT,
+  /** An edit withdraws a compaction that replaced its message (window/outdated-replacements.ts). */
+  outdatedReplacements: CHOICE_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

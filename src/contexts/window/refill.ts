@@ -20,6 +20,7 @@ import { ANSWER_BYTES_MAX } from './fit-window.ts';
 import { floorOf } from './floor.ts';
 import { replacementKey, type Place } from '../records/message.ts';
 import type { Target } from '../records/outcome.ts';
+import { isOutdated } from './outdated-replacements.ts';
 import { readFloor } from './partial-window.ts';
 import { Removals } from '../records/past-messages.ts';
 import {
@@ -146,7 +147,9 @@ export function refill(
   const held = logRanges(grown, lastSeq);
   const removals = new Removals(rows, context);
   const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
-  const base = { ...withWholeParts(grown), ...summary };
+  const made = summary.replacementVersion ?? 0;
+  const isStale = hasRule(target.format, 'outdatedReplacements') && isOutdated(target, { made });
+  const base = { ...withWholeParts(grown), ...(!isStale && summary) };
   const after = readingOnce(written);
   const first = returningFirst(target, { ...input, source: new RowSource(after, context) });
   const opening = within(

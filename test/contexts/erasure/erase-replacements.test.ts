@@ -1,4 +1,4 @@
-/** An erasure withdraws the replacements of clients that may quote the erased message. */
+/** An erasure or an edit withdraws the replacements of clients that may quote its message. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CALL_FORMAT, type Command } from '../../../src/contexts/index.ts';
@@ -12,13 +12,14 @@ import {
   MemoryRows,
   message,
   policy,
+  put,
   system,
   text,
   textOf,
   tool,
   user,
 } from '../../support/contexts-fixture.ts';
-import { checkSums, edit, erase, fork } from '../models/edits.ts';
+import { checkSums, edit, erase, fork, rewind, withId } from '../models/edits.ts';
 
 const SECRET = 'osprey';
 const quote = (role = 'user') => message(role, [text(SECRET)]);
@@ -143,4 +144,55 @@ test('the messages of a rewind follow the withdrawal, so its answer has the newe
   const { reply } = rows.run(append([user()], { rewindTo: 1, erase: true }));
   assert.partialDeepStrictEqual(reply, { ok: true, firstVersion: rows.head.version });
   await assertGone(rows);
+});
+
+const CHANGES: Record<string, Command> = {
+  'an edit': edit(2, user()),
+  'a removal': removal(2, false),
+  'an upsert': append([withId('first', user())], { upsert: true }),
+};
+
+function compacted(): MemoryRows {
+  const rows = created({ tokenBudget: 1000, policy: policy({ strategy: 'manual' }) });
+  rows.run(append([system(), withId('first', quote()), assistant(), user(), assistant()]));
+  rows.run(compact([quote('system'), quote()], { keepFromSeq: 4 }));
+  return rows;
+}
+
+for (const [name, change] of Object.entries(CHANGES)) {
+  test(`${name} of a replaced message withdraws the replacement, also from a later rewind`, () => {
+    const rows = compacted();
+    rows.run(append([user(), assistant()]));
+    rows.run(change);
+    assert.equal(rows.shown(), '1,4,5,6,7');
+    assert.equal(rows.head.summary?.isBehind, true);
+    assert.ok(!JSON.stringify(pieceOf(rows)).includes(SECRET));
+    const copy = new MemoryRows();
+    fork(rows, copy, { atSeq: 5 });
+    assert.doesNotMatch(copy.shown(), /r/);
+    rows.run(rewind(5));
+    assert.doesNotMatch(rows.shown(), /r/);
+    checkSums(rows, 'after the rewind');
+  });
+}
+
+test('edits of the system prompt and of kept messages leave the replacement', () => {
+  const rows = compacted();
+  rows.run(edit(1, message('system', [text('Another day')])));
+  rows.run(edit(4, quote()));
+  assert.equal(rows.shown(), 'r0,r1,4,5');
+});
+
+test('a refill does not bring back a replacement that an edit has outdated', () => {
+  for (const isEdited of [false, true]) {
+    const rows = created({ tokenBudget: 100, policy: policy({ pin: false }) });
+    rows.run(append([quote(), assistant()]));
+    rows.run(compact([quote()]));
+    for (let n = 0; n < 10; n++) rows.run(append([user(), assistant()]));
+    assert.doesNotMatch(rows.shown(), /r/);
+    if (isEdited) rows.run(edit(1, user()));
+    rows.run(put({ tokenBudget: 10_000, policy: policy({ pin: false }) }));
+    rows.run(append([user()]));
+    assert.equal(rows.shown().includes('r'), !isEdited);
+  }
 });

@@ -118,10 +118,10 @@ class Conversation {
     if (this.#log.erasures > erasures) this.#drafts.discard({ withOpen: command.type === 'clear' });
     const changed = messages.find((each, i) => each !== this.#log.messages[i]);
     if (changed !== undefined) this.#drafts.followChange(this.#rows, changed.seq, at(this.#seconds));
-    // An erasure withdraws a replacement that may quote the message, by a compaction of its own.
+    // An erasure or an edit withdraws a replacement that may quote the message, by a compaction of its own.
     const cuts = new Cuts(this.#rows, 'c');
     const made = Array.from({ length: cuts.count - before.cutCount }, (_, i) => cuts.at(cuts.count - i));
-    const mayWithdraw = this.#log.erasures > erasures && this.#hasCompacted;
+    const mayWithdraw = (this.#log.erasures > erasures || changed !== undefined) && this.#hasCompacted;
     if (mayWithdraw && made.some((cut) => cut?.kind === 'compact')) this.#log.version++;
     this.#hasCompacted ||= command.type === 'compact';
     for (const event of events) if (event.type === 'message_removed' || event.type === 'message_replaced') this.#checkResults(event.seq, why);
