@@ -275,10 +275,10 @@ export class ArchiveReads {
     return this.reader === null ? Promise.resolve(OFF) : within(timeoutMs, this.reader.readImage(name, range), TIMEOUT);
   }
 
-  /** Answers of cold contexts. None if the archive does not answer in time. */
-  async marks(marks: readonly string[], timeoutMs: number): Promise<readonly ImageMark[]> {
+  /** Answers of cold contexts. Null if the archive does not answer in time. */
+  async marks(marks: readonly string[], timeoutMs: number): Promise<readonly ImageMark[] | null> {
     const found = this.reader === null ? OFF : await within(timeoutMs, this.reader.findMarks(marks), TIMEOUT);
-    return found.ok ? found.value : [];
+    return found.ok ? found.value : null;
   }
 
   /** Messages from `from` on without gaps: up to `to`, or fewer but at least one where they exceed `bytesMax`. */

@@ -27,6 +27,8 @@ const SHOWN_ELSEWHERE = [
   'title',
   'root_context',
   'fastpaca_copy',
+  'fastpaca_stray',
+  'fastpaca_sought',
   'session_id',
   'parent_session_id',
   ...Object.keys(OWNERS),

@@ -14,6 +14,7 @@ import type { ContextInfo } from '../queries/index.ts';
 import type { ContextService, Written } from '../service/index.ts';
 import { Family, type Extent, type FamilyParts, type Member } from './members.ts';
 import { addEntry, Originals, type Entry } from './same-message.ts';
+import { linkStrays } from './strays.ts';
 
 /** Each reads all groups, as a listing does. */
 const QUEUE = {
@@ -65,6 +66,8 @@ export class FamilyEraser {
 
   async purge(id: string, caller: Caller): Promise<Progress> {
     const { store } = this.#parts;
+    // First, because the purge deletes the marks that a stray has.
+    if (caller.family !== false && store.erasesFamilies) await this.#linked(id, caller);
     const named = await store.purge(id);
     const family = new Family(this.#parts, { id, ...named }, caller);
     if (family.isAlone) return named;
@@ -180,10 +183,21 @@ export class FamilyEraser {
         'Until all nodes are upgraded, family=true works only for a purge without keep_id.',
       );
     }
-    const info = await store.typed.info(id, 'linearizable').catch(nullOn('context_not_found'));
+    const info = await this.#linked(id, caller);
     if (info === null || info.isDeleted === true) return null;
     if (info.family === undefined && caller.family !== true) return null;
     return { id, info, family: new Family(this.#parts, { id, ...info.family }, caller) };
+  }
+
+  /** The context, once all its copies name their family. */
+  async #linked(id: string, caller: Caller): Promise<ContextInfo | null> {
+    const read = () => this.#parts.store.typed.info(id, 'linearizable').catch(isGone);
+    const info = await read();
+    if (info?.family === undefined || caller.family === false) return info;
+    const hasLinked = await this.#queue.run(caller.client, () =>
+      linkStrays(this.#parts, { id, info }),
+    );
+    return hasLinked ? read() : info;
   }
 
   #eraseMessages<T>(chat: Chat, caller: Caller, erasure: MessageErasure<T>): Promise<T> {

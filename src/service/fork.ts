@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { COPY_FIELD, decodeCommand, findReferences, namesIn, quotedId, ROOT_FIELD, rootIn, USER_FIELD, type Command, type ContextConfig, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
+import { decodeCommand, familyFieldsOf, findReferences, namesIn, quotedId, ROOT_FIELD, rootIn, USER_FIELD, type Command, type ContextConfig, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
 import { forkedWithDefaults, patchMetadataText, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
@@ -64,8 +64,9 @@ export async function fork({ reads, propose, attachments, origin, appDefaults, s
 
 /** A fork that a program asks for is independent: the erasure of its source's family leaves it. */
 function withoutFamily(config: ContextConfig): ContextConfig {
-  if (rootIn(config).root === undefined) return config;
-  return { ...config, metadataText: patchMetadataText(config.metadataText, { [ROOT_FIELD]: null, [COPY_FIELD]: null }) };
+  const names = Object.keys({ ...familyFieldsOf(config), ...(rootIn(config).root !== undefined && { [ROOT_FIELD]: true }) });
+  if (names.length === 0) return config;
+  return { ...config, metadataText: patchMetadataText(config.metadataText, Object.fromEntries(names.map((name) => [name, null]))) };
 }
 
 /** A `user_id` that the gateway has added would show one person's fork in another's listing and recall. */

@@ -12,6 +12,9 @@ import { plainId } from './tenants.ts';
 
 /** Metadata that names the first context of a gateway's chat. */
 export const ROOT_FIELD = 'root_context';
+/** Metadata of a chat whose family is not known yet, and the marks that tell it (src/families/strays.ts). */
+export const STRAY_FIELD = 'fastpaca_stray';
+export const SOUGHT_FIELD = 'fastpaca_sought';
 /** No control characters, which mark tenants. Without the flag `u`, it counts as `apply` does. */
 // oxlint-disable-next-line no-control-regex
 const ROOT = /^[^\0-\x1f\x7f-\x9f]{1,256}$/;
@@ -62,8 +65,12 @@ export function rootIn(labels: Labels): Membership {
 
 /** The fields that make a copy a member of its family; none for any other context. */
 export function familyFieldsOf(labels: Labels): Record<string, unknown> {
-  const { [ROOT_FIELD]: root, [COPY_FIELD]: label } = metadataOf(labels);
-  return root !== undefined && label === true ? { [ROOT_FIELD]: root, [COPY_FIELD]: true } : {};
+  const metadata = metadataOf(labels);
+  const names = [
+    ...(metadata[COPY_FIELD] === true ? [ROOT_FIELD, COPY_FIELD] : []),
+    ...(metadata[STRAY_FIELD] === true ? [STRAY_FIELD, SOUGHT_FIELD] : []),
+  ];
+  return Object.fromEntries(Object.entries(metadata).filter(([name]) => names.includes(name)));
 }
 
 /** Clients write metadata, and anything but an id could name a context of another tenant. */

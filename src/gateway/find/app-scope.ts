@@ -56,6 +56,7 @@ export class AppScope {
   readonly #app: App;
   readonly #groups: readonly number[];
   #hits: readonly MarkHit[] = [];
+  #isPartial = false;
 
   /** Throws ApiError invalid_request. */
   constructor(running: RunningCall, app: App) {
@@ -76,6 +77,11 @@ export class AppScope {
   /** Index hits of all the request's fingerprints. Empty until `lookUpAll`. */
   get hits(): readonly MarkHit[] {
     return this.#hits;
+  }
+
+  /** Whether a lookup may have missed cold conversations, because the archive did not answer. */
+  get isPartial(): boolean {
+    return this.#isPartial;
   }
 
   async lookUpAll(): Promise<readonly MarkHit[]> {
@@ -130,7 +136,10 @@ export class AppScope {
     return lookUpWithChoices(keys, {
       hasher: this.hasher,
       messages: this.messages,
-      lookUp: (all) => marks.find({ groups: this.#groups, marks: all }, 'linearizable'),
+      lookUp: (all) =>
+        marks.find({ groups: this.#groups, marks: all }, 'linearizable', () => {
+          this.#isPartial = true;
+        }),
       conversationOf: (context) => this.conversation(context),
     });
   }

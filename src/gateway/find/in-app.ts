@@ -27,7 +27,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { nullIfRefused, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
-import { plainId } from '../../contexts/index.ts';
+import { plainId, SOUGHT_FIELD, STRAY_FIELD } from '../../contexts/index.ts';
 import type { Consistency } from '../../queries/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { receiptOf } from '../end/receipt.ts';
@@ -39,6 +39,7 @@ import { bareAudioId, withTranscripts } from '../plan/spoken-answers.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import {
   exactMatches,
+  historyKeysOf,
   longestHistoryMatches,
   newestKnown,
   newestRecorded,
@@ -225,6 +226,12 @@ export class AppSearch {
     return !('user_id' in this.#call.owner || 'session_id' in this.#call.owner);
   }
 
+  /** The request's answers, without a first one that strangers may share. */
+  get #ownAnswers() {
+    const { answers } = this.#hasher;
+    return this.#isAnonymous ? answers.slice(0, -1) : answers;
+  }
+
   async #mayBeStranger(found: Anchored): Promise<boolean> {
     return this.#isAnonymous && sharesOnlyOpening(found, this.#requestIn(found));
   }
@@ -310,7 +317,10 @@ export class AppSearch {
   /** Rule 3. The new conversation joins the family that has had the request's history. */
   async #newInFamily() {
     const family = this.#family ?? (await commonFamily(this.#running, await this.#relatives()));
-    const metadata = { ...this.#app.metadata, ...family };
+    // The archive may have the original, which the next erasure looks for (src/families/strays.ts).
+    const sought = this.#scope.isPartial ? historyKeysOf(this.#ownAnswers) : [];
+    const stray = sought.length > 0 && { [STRAY_FIELD]: true, [SOUGHT_FIELD]: sought };
+    const metadata = { ...this.#app.metadata, ...(family ?? stray) };
     return this.#newConversation(this.#messagesFor(null), { metadata });
   }
 
@@ -320,8 +330,7 @@ export class AppSearch {
     const { hits } = this.#scope;
     const summarised = await summarisedIn(this.#running, this.#messages);
     if (summarised.length > 0) return summarised;
-    // Strangers may share a first answer.
-    const exact = longestHistoryMatches(this.#isAnonymous ? answers.slice(0, -1) : answers, hits);
+    const exact = longestHistoryMatches(this.#ownAnswers, hits);
     return exact.length > 0 ? exact : sharingAnswers(answers, hits);
   }
 

@@ -85,13 +85,18 @@ export function longestHistoryMatches(
   answers: readonly SentAnswer[],
   hits: readonly MarkHit[],
 ): string[] {
+  return firstHits(historyKeysOf(answers), hits).map(({ context }) => context);
+}
+
+/** The keys of the distinctive beginnings of a history, the longest first. */
+export function historyKeysOf(answers: readonly SentAnswer[]): string[] {
   const distinctive = answers.filter(({ isDistinctive }) => isDistinctive);
   const keys = distinctive.flatMap((answer) => [
     answer.exact,
     detachedKeyOf(answer),
     answer.beforeAnswer,
   ]);
-  return firstHits(keys, hits).map(({ context }) => context);
+  return keys.filter((key) => key !== null);
 }
 
 /**

@@ -17,6 +17,12 @@ export interface MarkQuery {
   readonly marks: readonly string[];
 }
 
+interface Found {
+  readonly hits: MarkHit[];
+  /** The archive did not answer, so the hits of cold contexts are missing. */
+  readonly isPartial?: boolean;
+}
+
 interface MarksOptions {
   readonly machine: Pick<Machine, 'rows' | 'cache'>;
   readonly archive: Pick<ArchiveReads, 'marks'>;
@@ -31,20 +37,28 @@ interface MarkRequest extends MarkQuery {
 
 export class Marks {
   readonly #options: MarksOptions;
-  readonly #read: GroupRead<Omit<MarkRequest, 'groups'>, { readonly hits: MarkHit[] }>;
+  readonly #read: GroupRead<Omit<MarkRequest, 'groups'>, Found>;
 
   constructor(options: MarksOptions) {
     this.#options = options;
-    this.#read = new GroupRead(options, RequestKind.marks, async (request, deadline) => ({
-      hits: await this.#findHere(request, deadline),
-    }));
+    this.#read = new GroupRead(options, RequestKind.marks, (request, deadline) =>
+      this.#findHere(request, deadline),
+    );
   }
 
-  /** The hits of different groups are in no order. A stale search leaves out cold contexts. Throws ApiError raft_unavailable. */
-  async find({ groups, marks }: MarkQuery, consistency: Consistency): Promise<MarkHit[]> {
+  /**
+   * The hits of different groups are in no order. A stale search leaves out cold contexts. So does
+   * one that the archive fails, which calls `onPartial`. Throws ApiError raft_unavailable.
+   */
+  async find(
+    { groups, marks }: MarkQuery,
+    consistency: Consistency,
+    onPartial?: () => void,
+  ): Promise<MarkHit[]> {
     if (marks.length === 0) return [];
     const deadline = performance.now() + this.#options.timeoutMs;
     const parts = await this.#read.parts({ marks, consistency }, { groups, deadline });
+    if (parts.some(({ isPartial }) => isPartial)) onPartial?.();
     const hits = parts.flatMap((part) => part.hits);
     return hits.length > 0 || consistency !== 'stale' ? hits : this.#findAtPeers({ groups, marks });
   }
@@ -79,7 +93,7 @@ export class Marks {
     return promise;
   }
 
-  #findHere({ groups, marks, consistency }: MarkRequest, deadline: number): Promise<MarkHit[]> {
+  #findHere({ groups, marks, consistency }: MarkRequest, deadline: number): Promise<Found> {
     const { router, machine, archive } = this.#options;
     return readHostedGroups(
       router,
@@ -88,14 +102,15 @@ export class Marks {
         const hasCold =
           consistency !== 'stale' && groups.some((group) => newestImage(machine.rows(group)) > 0);
         const archived = hasCold ? await archive.marks(marks, ARCHIVE_MS) : [];
-        const ofCold = archived.flatMap(({ image, ...hit }) => {
+        const ofCold = (archived ?? []).flatMap(({ image, ...hit }) => {
           const group = groupOf(hit.context);
           const header = groups.includes(group) ? machine.rows(group).header(hit.context) : null;
           if (!isCold(header) || header.cold.image !== image || header.status !== 'active')
             return [];
           return { ...hit, isLast: hit.seq === header.lastSeq };
         });
-        return [...groups.flatMap((group) => findMarks(machine.rows(group), marks)), ...ofCold];
+        const ofHot = groups.flatMap((group) => findMarks(machine.rows(group), marks));
+        return { hits: [...ofHot, ...ofCold], isPartial: archived === null };
       },
     );
   }

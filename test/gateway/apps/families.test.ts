@@ -211,6 +211,29 @@ test('a history that is stored again, whole or trimmed, is erased too', async ()
   assert.deepEqual(await questionsIn(whole.id), ['Q1', 'Q3', 'Whole']);
 });
 
+test('a copy that was stored while the archive was down joins its family', async (t) => {
+  for (const named of ['original', 'copy'] as const) {
+    const app = `stray-${named}`;
+    const { id: original, history } = await chat(app, [CARD, 'Q2'], ADA);
+    const { marks } = node.store;
+    const outage = t.mock.method(marks, 'find', async (...query: Parameters<typeof marks.find>) => {
+      query[2]?.();
+      return [];
+    });
+    const { id: copy } = await turn(app, [...history, user('Q3')], 'A3', ADA);
+    const path = { original, copy }[named];
+    assert.equal(await statusOf('DELETE', `${path}?purge=true`), 503);
+    outage.mock.restore();
+    await send('DELETE', `${path}/messages/1?erase=true`);
+    assert.deepEqual(
+      [await questionsIn(original), await questionsIn(copy)],
+      [['Q2'], ['Q2', 'Q3']],
+    );
+    await send('DELETE', `${path}?purge=true`);
+    assert.deepEqual(await contextsOf(app), []);
+  }
+});
+
 test('the conversation that a chat gets at its sign-in is of its family', async () => {
   const { history } = await chat('signed-in', [CARD, 'Q2']);
   const { id } = await turn('signed-in', [...history, user('Q3')], 'A3', ADA);
