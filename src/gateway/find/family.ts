@@ -8,12 +8,16 @@ import type { StoredMessage } from '../../service/index.ts';
 import { receiptOf } from '../end/receipt.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { itemsOf } from '../plan/history.ts';
+import { promptOf } from '../plan/log-changes.ts';
 import type { AnchoredRequest } from '../plan/rewind-or-fork.ts';
 import type { Found } from './finding.ts';
 import { StoredConversation } from './stored-conversation.ts';
 
 /** Messages searched before an answer, for its question or the previous answer. */
 export const NEAR_MESSAGES = 64;
+/** Limits of an opening that has made-up exchanges (`isOpening`). */
+const MADE_UP_MAX = 3;
+const GREETING_CHARS_MAX = 12;
 
 /** The metadata by which a copy of this conversation joins its family. */
 export function familyOf({ conversation, info }: Omit<Found, 'log'>) {
@@ -73,13 +77,19 @@ export async function sharesOnlyOpening(
 }
 
 /**
- * Whether no question follows an answer of the model. Other messages of the assistant are the
- * program's own, such as a welcome or examples, and are equal in all its chats.
+ * Whether the messages are one exchange. A program may put a few made-up ones before the user's
+ * greeting, which are equal in all its chats.
  */
 function isOpening(messages: readonly StoredMessage[]): boolean {
-  const answered = messages.findIndex(
-    (each) => receiptOf(each) || (each.role === 'assistant' && each.metadata?.[COPY_FIELD]),
+  const items = itemsOf(messages.slice(promptOf(messages).length));
+  const questions = items.filter(
+    ({ isAnswer, callId }, i) =>
+      !isAnswer && callId === undefined && items[i - 1]?.isAnswer !== false,
   );
-  const later = answered === -1 ? [] : itemsOf(messages.slice(answered));
-  return later.every(({ isAnswer, callId }) => isAnswer || callId !== undefined);
+  if (questions.length <= 1) return true;
+  const isGreeting = (questions.at(-1)?.key.length ?? 0) <= 'user: '.length + GREETING_CHARS_MAX;
+  const hadTurn = messages
+    .slice(0, -1)
+    .some((each) => receiptOf(each) || each.metadata?.[COPY_FIELD]);
+  return isGreeting && !hadTurn && questions.length <= 1 + MADE_UP_MAX;
 }

@@ -292,6 +292,13 @@ test('visitors who share only a greeting have unrelated conversations', async ()
   }
 });
 
+test('a history that arrives whole is more than a first exchange', async () => {
+  const older = [user(CARD), assistant('Noted.'), user('Where is my parcel?')];
+  const { id, history } = await turn('whole', older, 'A2');
+  for (const text of ['Q3', 'Edited'])
+    assert.equal((await turn('whole', [...history, user(text)], 'A3')).id, id);
+});
+
 test('a question that was refused follows the greeting too', async () => {
   const { id, history } = await turn('refused', [user('Hi')], 'Hello');
   model.next.push(({ out }) => void out.writeHead(400).end('{"error":{"message":"No."}}'));

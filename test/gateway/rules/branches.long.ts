@@ -5,7 +5,8 @@ import { call } from '../../support/processes.ts';
 import { gateway, rule, type Chat } from './ways.ts';
 
 const FIRST = 'Where is the order that I placed last week, and when will it arrive here?';
-const OPENING = [FIRST, 'A1'];
+/** Two exchanges, because requests that share only the first may be strangers'. */
+const OPENING = [FIRST, 'A1', 'Q2', 'A2'];
 
 /** Texts with a #, oldest first. Those of branches are in brackets. */
 async function found(chat: Chat): Promise<string> {
@@ -26,6 +27,7 @@ async function assertFound(chat: Chat, expected: string): Promise<void> {
 
 async function displace(chat: Chat): Promise<void> {
   await chat.ask([FIRST], 'A1');
+  await chat.ask(OPENING.slice(0, -1), 'A2');
   await chat.ask([...OPENING, '#book'], '#booked');
   await chat.ask([...OPENING, '#title'], '#titled');
 }
@@ -46,8 +48,8 @@ rule('a rewind takes back the branches of its messages, and makes none', async (
   await chat.ask([...OPENING, '#title'], '#retitled');
   await assertFound(chat, '[#book] [#booked] #title [#titled] #retitled');
   assert.doesNotMatch(JSON.stringify(await gateway.get(`${id}/context`)), /#book|#titled/);
-  await call(`${gateway.url}/v1/contexts/${id}/rewind`, 'POST', { to_seq: 2 });
+  await call(`${gateway.url}/v1/contexts/${id}/rewind`, 'POST', { to_seq: 4 });
   await assertFound(chat, '[#book] [#booked]');
-  await call(`${gateway.url}/v1/contexts/${id}/rewind`, 'POST', { to_seq: 1 });
+  await call(`${gateway.url}/v1/contexts/${id}/rewind`, 'POST', { to_seq: 3 });
   await assertFound(chat, '');
 });

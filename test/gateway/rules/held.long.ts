@@ -192,7 +192,7 @@ test('equal texts have other checksums in each conversation', async () => {
   const checksums = async (name: string) => {
     const chat = new Chat(name, PLAIN);
     const id = await talk(chat, 2);
-    await chat.ask([...turns(1), '4711'], answer(3));
+    await chat.ask([...turns(1, 2), '4711'], answer(3));
     await chat.ask(['4711', answer(3), question(4)], answer(4));
     const log = await Array.fromAsync(client.context(id).messages());
     const held = requestNoteOf(log.at(-1) ?? {})?.request.held;
