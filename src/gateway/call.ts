@@ -78,8 +78,6 @@ export interface Turn {
   /** Metadata that names the application, user and session. The context gets the keys it lacks. */
   readonly owner: Readonly<Record<string, string>>;
   readonly from: Requester;
-  /** The caller is a program, and not the person herself, so its system prompt is not her words. */
-  readonly isBackend: boolean;
   /** The call may continue a conversation of another user. */
   readonly isShared: boolean;
   /**

@@ -31,7 +31,7 @@ const ANY_OBJECT = { type: 'object', additionalProperties: true } as const;
  * A new message may have these untyped fields of a stored one. Java's library `native` would send
  * them as null, and the server would then ignore token_count.
  */
-const READ_BACK = /^(seq|version|inserted_at|edited_at|replaced_at_version|branch|author)$/;
+const READ_BACK = /^(seq|version|inserted_at|edited_at|replaced_at_version|branch)$/;
 
 export function forGenerators(given: DocumentSchema, place: Place): DocumentSchema {
   const schema = simplified(given, place.components);

@@ -13,6 +13,7 @@ import { detach, escapeReferences, linksIn, NO_ATTACHMENTS, referencesInText, ty
 import { decodeClaimToken } from './claim-requests.ts';
 import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
+import { authorOf } from './given-author.ts';
 import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './tokenizer/models.ts';
@@ -64,8 +65,10 @@ export interface CommandRequest {
   readonly draft?: string | undefined;
   /** Attachments that the body links to. */
   readonly linked?: LinkedAttachments;
-  /** Its person becomes the author of the messages. Without it they get none. */
+  /** Its person becomes the author of the messages that name none. Without it they get none. */
   readonly origin?: Origin | undefined;
+  /** The credential is that person's own, so no message may name another author. */
+  readonly isPerson?: boolean | undefined;
   /** Command format of the cluster. */
   readonly format: number;
   /** The command becomes part of a larger one, so it is not packed. */
@@ -259,11 +262,11 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
   const attachments = [...files];
   const from = origin && { origin };
   const renewal = request.renewal && { renewal: request.renewal };
-  const complete = (drafts: readonly MessageDraft[]): NewMessage[] =>
-    counted(drafts).map((message, i) => {
-      const author = origin && (origin.person || drafts[i]?.author);
-      return author ? { ...message, author } : message;
-    });
+  const complete = (drafts: readonly MessageDraft[], isImport = false): NewMessage[] => {
+    const sender = origin && { person: origin.person, isPerson: request.isPerson === true, isImport };
+    const authors = drafts.map((draft) => sender && authorOf(draft, sender));
+    return counted(drafts).map((message, i) => (authors[i] ? { ...message, author: authors[i] } : message));
+  };
   const counted = (drafts: readonly MessageDraft[]): NewMessage[] => {
     if (body.length <= limits.messageBytesMax) return estimate(drafts, count, model);
     // Before the count, which takes seconds for a text that is refused.
@@ -286,7 +289,7 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: digestOf(digested) };
     const retry = request.firstSentAt !== undefined && { firstSentAt: request.firstSentAt };
-    const append = { messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...retry, ...renewal, ...(imported === undefined ? {} : { imported }) };
+    const append = { messages: complete(messages, imported !== undefined), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...retry, ...renewal, ...(imported === undefined ? {} : { imported }) };
     const command: Command = draft === undefined ? { type: 'append', context, ...from, ...append } : { type: 'draft_finish', context, ...from, draft, append };
     return { command, roles: messages.map(roleOf), many, window, attachments };
   }

@@ -7,12 +7,13 @@ import { unknownMember } from '../messages/native-parts.ts';
 import { STORED_ROLES } from '../messages/roles.ts';
 import { partType } from '../messages/part-types.ts';
 import { classifyPart } from '../messages/tool-parts.ts';
-import { PartRole, PERSON_LENGTH_MAX, RoleKind, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
+import { PartRole, RoleKind, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { assertChatMessage, CHAT_MESSAGE_FIELDS, chatParts } from '../messages/chat-messages.ts';
 import { inApiSpelling } from '../messages/gemini-spelling.ts';
+import { givenAuthor, type GivenAuthor } from './given-author.ts';
 import { givenTime, originalTimes } from './given-time.ts';
-import { asObject, isObject, SIGNS, type JsonObject } from '../base/json.ts';
+import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 import { firstSettings, type Creator } from './app-defaults.ts';
 import { API_FIELDS, metadataWithFields } from './api-fields.ts';
@@ -43,6 +44,7 @@ export interface MessageDraft extends Omit<NewMessage, 'parts' | 'tokens' | 'tok
   readonly parts: readonly PartDraft[];
   /** The client's `token_count`; -1 if absent. */
   readonly tokenCount: number;
+  readonly given: GivenAuthor | undefined;
 }
 
 export interface ParsedAppend {
@@ -96,7 +98,7 @@ export function parseAppend(body: Buffer, limits: IngestLimits, creator: Creator
   if (typeof upsert !== 'boolean') throw invalid('upsert', 'upsert must be true or false.');
   const list = many ? drafts(body, messages, fields['messages'], { name: 'messages', min: 1 }, limits) : withinBounds([draft(body, messages[0], fields['message'], 'message', limits)], 'message');
   return {
-    messages: fields['imported'] === undefined ? list : withImportedAuthors(list, [fields[many ? 'messages' : 'message']].flat()),
+    messages: list,
     ifVersion: integer(fields['if_version'], 'if_version', VERSION),
     many,
     upsert,
@@ -128,7 +130,7 @@ export function parseEdit(body: Buffer, limits: IngestLimits): { readonly messag
   const { messages, fields } = parseBody(body, 'edit', limits);
   const [message] = withinBounds([draft(body, messages[0], fields['message'], 'message', limits)], 'message');
   if (message === undefined) throw new Error('a message without a draft');
-  return { message: withoutTime(message), ifVersion: integer(fields['if_version'], 'if_version', VERSION) };
+  return { message: { ...withoutTime(message), given: undefined }, ifVersion: integer(fields['if_version'], 'if_version', VERSION) };
 }
 
 /** The field `create` of a write, and its text. Null: it creates nothing. Throws ApiError forbidden too. */
@@ -329,16 +331,8 @@ function draft(body: Buffer, spans: MessageSpans | undefined, given: unknown, pa
     // A message that was read from here has the count of the text that it had then.
     tokenCount: value['inserted_at'] === undefined ? tokenCount : -1,
     givenMs: givenTime(value),
+    given: givenAuthor(value),
   };
-}
-
-/** Only an import takes `author` from the body. Elsewhere it is ignored, so that a message that was read can be sent again. */
-function withImportedAuthors(list: readonly MessageDraft[], values: readonly unknown[]): MessageDraft[] {
-  return list.map((message, i) => {
-    const author = asObject(values[i])['author'] ?? '';
-    if (typeof author === 'string' && author.length <= PERSON_LENGTH_MAX) return author === '' ? message : { ...message, author };
-    throw invalid(`${message.path}.author`, `author must be a string of at most ${PERSON_LENGTH_MAX} characters.`);
-  });
 }
 
 function withoutTime(message: MessageDraft): MessageDraft {

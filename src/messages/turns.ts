@@ -20,10 +20,12 @@
  *   11   "I would walk."             answer    Cy       Cy alone. It still finishes Bob's answer
  *   12   "We close on Monday."       post               perhaps Bob: its role is unknown
  *
- * Erasing Ada takes 5, 6, 8 and 9. Erasing Bob takes 2, 3, 4 and 10. It leaves 12 and names the room,
- * as an erasure does with every message that only may be his. The erasure of a room's first asker also
- * names it for any nameless prompt (1) or post (12), and for a nameless question or its answer:
- * these may quote him, or be his own from before he was named.
+ * Erasing Ada takes 5, 6, 8 and 9. Erasing Bob takes 2, 3, 4 and 10. It leaves 12 and names the
+ * room, as an erasure does with every message that only may be his. A nameless answer in place of
+ * 12 would stay too: after an answer with an author, it may be an announcement
+ * (contexts/window/authored.ts). The erasure of a room's first asker also names it for any nameless
+ * prompt (1) or post (12), and for a nameless question or its answer: these may quote him, or be
+ * his own from before he was named.
  *
  * The askers are fixed when a message is written. If a moderator later removes or erases 5, then 6,
  * 8 and 9 are still Ada's, and 6 does not become Bob's. So are their copies, in a fork or after a

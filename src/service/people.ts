@@ -20,6 +20,8 @@ const PENDING_PAUSE_MS = 500;
 export interface Requester {
   /** '': it names nobody. */
   readonly person: string;
+  /** The credential is that person's own. */
+  readonly isPerson?: boolean;
   /** The `performance.now()` at which its first attempt arrived. */
   readonly sentAt: number;
   /** It says when an earlier attempt was sent. */

@@ -78,6 +78,10 @@ const ERASURES: Record<string, [() => Store, string, person?: string]> = {
     () => fresh().say('bob').say('ada').say('', announcement()),
     '2, named',
   ],
+  'nameless messages of the model follow an answer that has her name': [
+    () => fresh().say('bob').say('ada').say('ada', assistant()).say('', assistant(), assistant()),
+    '2,3, named',
+  ],
   'Bob speaks during her tool call': [
     () => {
       const called = room().say('', assistant()).say('ada');

@@ -163,7 +163,7 @@ export class Store {
     }
   }
 
-  /** Without the mark of an import, only a header names the author. */
+  /** Until all nodes are upgraded, only the header or an import makes an author count for ownership. */
   #appendAsAuthor(context: Context, messages: ForeignMessage[], version: number) {
     const author = messages[0]?.author;
     if (author === undefined) return context.append(messages, { if_version: version });

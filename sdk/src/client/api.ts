@@ -138,7 +138,7 @@ export interface components {
             };
             /** Present if people have written in it, and nobody owns it. */
             shared?: boolean;
-            /** Present while erased messages are being removed from all disks. */
+            /** Present while erased messages are being removed from all disks. A read of one context also covers the copies of the gateway. */
             erasing?: boolean;
             /** Encrypts the checksums of messages that the gateway records. Any erasure in the context deletes it. */
             checksum_key?: string;
@@ -226,8 +226,8 @@ export interface components {
             replaced_at_version?: unknown;
             /** Ignored. */
             branch?: unknown;
-            /** Ignored, except in an append with `imported` that names no user. */
-            author?: unknown;
+            /** Who wrote it, in place of Fastpaca-User. A person's JWT may name only her. Ignored in an edit, and beside seq unless the append has `imported` and names no user. */
+            author?: string;
         };
         Message: {
             seq?: number;
@@ -240,7 +240,7 @@ export interface components {
             } & Record<string, unknown>)[];
             token_count: number;
             metadata: Record<string, unknown>;
-            /** The person whom its request named. An answer has the author of its question. Absent in windows. */
+            /** The person whom it or its request named. An answer has the author of its question. Absent in windows. */
             author?: string;
             /** RFC 3339, UTC, milliseconds. */
             inserted_at: string;

@@ -16,7 +16,7 @@ export interface CallOptions {
 /** The second form accepts types without an index signature, such as those of other packages. */
 export type NewPart = { readonly type: string; readonly [field: string]: unknown } | { readonly type: string };
 
-export interface NewMessage extends Optional<Pick<Schemas['NewMessage'], 'token_count' | 'id' | 'inserted_at'>> {
+export interface NewMessage extends Optional<Pick<Schemas['NewMessage'], 'token_count' | 'id' | 'inserted_at' | 'author'>> {
   /** Such as `system`, `user`, `assistant` or `tool`. */
   readonly role: string;
   readonly parts?: readonly NewPart[] | undefined;

@@ -186,6 +186,10 @@ const FIRST_FORMAT = {
   callsSpareOthers: CHOICE_FORMAT,
   /** A shared context loses the `user_id` that the gateway added (commands/people/added-user.ts). */
   roomsWithoutUser: CHOICE_FORMAT,
+  /** The `author` of any new message counts for owner and fences (commands/people/owner.ts). */
+  givenAuthors: CHOICE_FORMAT,
+  /** A nameless answer after one with an author may be an announcement (window/authored.ts). */
+  announcements: CHOICE_FORMAT,
   /** Edits that shrink messages count towards a refill (window/refill.ts). */
   refillAfterEdits: CHOICE_FORMAT,
   /** An edit withdraws a compaction that replaced its message (window/outdated-replacements.ts). */

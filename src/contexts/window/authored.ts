@@ -17,6 +17,8 @@ const PAGE = 256;
  */
 const SOUGHT = 'sought';
 const OTHER = 'other';
+/** Messages that are searched for the answer before a possible announcement. */
+const ANNOUNCEMENTS_MAX = 64;
 
 export interface AuthoredCursor {
   readonly seq: number;
@@ -39,6 +41,8 @@ export interface AuthoredQuery {
 /** The rows of a read include those that only the archive has. */
 interface Source extends LogSource {
   readonly lastSeq: number;
+  /** Every nameless answer belongs to its askers, as before the rule `announcements`. */
+  readonly ignoresAnnouncements?: boolean;
 }
 
 export interface AuthoredPage {
@@ -167,11 +171,28 @@ class Scan {
     return this.#stored.namesOf(seq, row).some(this.#matches);
   }
 
-  #verdictOf({ kind, author, carried }: Entry, turn: Turn | null): Verdict {
+  #verdictOf(entry: Entry, turn: Turn | null): Verdict {
+    const { kind, author, carried } = entry;
     if (turn === null) return author === SOUGHT ? 'hers' : 'not hers';
-    const mayBeBackends = kind === 'post' && carried === undefined;
-    if (this.#isAsker(turn)) return mayBeBackends ? 'unsure' : 'hers';
+    if (this.#isAsker(turn)) {
+      const mayBeBackends =
+        carried === undefined && (kind === 'post' || this.#mayBeAnnouncement(entry));
+      return mayBeBackends ? 'unsure' : 'hers';
+    }
     return turn.hasUnknown || turn.doubtful.includes(SOUGHT) ? 'unsure' : 'not hers';
+  }
+
+  /** Whether a nameless answer follows one with an author, whose writer would have named it too. */
+  #mayBeAnnouncement({ kind, seq, version }: Entry): boolean {
+    if (kind !== 'answer' || this.#source.ignoresAnnouncements) return false;
+    for (let at = seq, left = ANNOUNCEMENTS_MAX; left > 0; left--) {
+      at = this.#stored.currentBefore(at, version);
+      const before = at === 0 ? null : this.#stored.at(at);
+      if (before === null || before.carried !== undefined) return false;
+      if (!['answer', 'post', 'prompt'].includes(before.kind)) return false;
+      if (before.kind === 'answer' && before.author !== '') return true;
+    }
+    return false;
   }
 
   /**

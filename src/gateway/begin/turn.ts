@@ -118,7 +118,8 @@ export async function beginTurn(
     settings: info && withMetadata(settings.change, metadata),
     settingsRevision: settings.revision,
     edits: plan.edits.slice(0, EDITS_MAX),
-    namelessCount: call.isBackend ? newPromptLength(planned) : 0,
+    // A backend's system prompt is not the words of the user whom it names.
+    namelessPrompt: call.from.isPerson ? undefined : { length: newPromptLength(planned) },
     rewindTo: plan.rewindTo,
     keepsBranch: call.destination.kind === 'sought',
     checksumKey: recording.newKey,

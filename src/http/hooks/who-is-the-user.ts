@@ -50,7 +50,8 @@ export function requesterOf(request: FastifyRequest, named = ''): Requester {
   const sentAt = request.arrivedAt - (age ?? 0);
   const { socket } = request;
   const hasLeft = (): boolean => socket.destroyed;
-  return { person, sentAt, hasLeft, ...(age !== undefined && { isRetry: true }) };
+  const isPerson = request.grant.user !== undefined;
+  return { person, isPerson, sentAt, hasLeft, ...(age !== undefined && { isRetry: true }) };
 }
 
 /** Milliseconds since the client's first attempt. Throws ApiError invalid_request. */

@@ -63,12 +63,12 @@ export function appOf(request: FastifyRequest, sent: Sent, { record }: ApiRouteD
 export function ownerOf(
   request: FastifyRequest,
   sent: Sent,
-): Pick<Turn, 'owner' | 'isShared' | 'isBackend' | 'from'> {
+): Pick<Turn, 'owner' | 'isShared' | 'from'> {
   const owner = metadataOf(request, sent);
   const from = requesterOf(request, owner.user_id);
   // The body's user is meant for the provider: a hash, or the speaker in a group's chat.
   const isShared = owner.app === undefined && headerOf(request, USER) === '';
-  return { owner, from, isShared, isBackend: request.grant.user === undefined };
+  return { owner, from, isShared };
 }
 
 /** A call that is only passed on is answered under any name, but only a valid one is billed. */

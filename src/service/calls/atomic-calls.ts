@@ -20,6 +20,7 @@ import {
   type MadeCommand,
   type PutSettings,
 } from '../../ingest/index.ts';
+import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Attachments } from '../attachments.ts';
@@ -144,7 +145,9 @@ export class AtomicCalls {
     const steps: AnyStep[] = [];
     const edits: TurnChanges['edits'][number][] = [];
     for (const { seq, message } of turn.edits) {
-      const step = message && (await this.#edit(beginning, seq, message));
+      const isNameless = turn.namelessPrompt && speakerNamed(message?.role ?? '') === 'system';
+      const editor = isNameless ? { ...beginning, from: undefined } : beginning;
+      const step = message && (await this.#edit(editor, seq, message));
       if (step !== null) steps.push(step);
       edits.push(step?.command ?? removalOf(seq));
     }
@@ -268,10 +271,11 @@ export class AtomicCalls {
   }
 }
 
-function withNameless(append: CommandOf<'append'>, { namelessCount = 0 }: TurnWrite) {
-  if (namelessCount === 0) return append;
+function withNameless(append: CommandOf<'append'>, { namelessPrompt }: TurnWrite) {
+  const length = namelessPrompt?.length ?? 0;
+  if (length === 0) return append;
   const messages = append.messages.map((each, i) =>
-    i < namelessCount ? { ...each, author: undefined } : each,
+    i < length ? { ...each, author: undefined } : each,
   );
   return { ...append, messages };
 }

@@ -41,8 +41,8 @@ export interface TurnWrite {
   readonly checksumKey?: string | undefined;
   /** At most MESSAGES_MAX. Further ones need another `begin` of the same call. */
   readonly messages: readonly ItemMessage[];
-  /** So many of the first messages get no author. */
-  readonly namelessCount?: number;
+  /** Set if the system prompt gets no author: neither its edits, nor the first `length` messages. */
+  readonly namelessPrompt?: { readonly length: number } | undefined;
   readonly copies: TurnChanges['copies'];
 }
 

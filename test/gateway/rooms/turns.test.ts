@@ -202,6 +202,12 @@ test("a backend's system prompt has no author, and a person's own has", async ()
   assert.match(await (await play(['bob S1 Q1 > A1'], { headers })).shown(), /^bob:S1 /);
 });
 
+test("a member's erasure leaves the backend's system prompt and announcements", async () => {
+  const { shown } = await play(['eve S1 Q2 > A2', 'bob Q1 > A1', 'eve S2 Q3 > A3', '- A9']);
+  await call(`${url}/v1/contexts?purge=true&user=eve`, 'DELETE', undefined, bearer(OPERATOR));
+  assert.equal(await shown(), `:S2 ${FIRST} :A9`);
+});
+
 test("a system prompt reaches the model, but replaces nobody else's", async () => {
   const { shown } = await play(['ada S1', 'ada Q3 > A3', 'bob S2 Q1 > A1']);
   assert.deepEqual([prompt(), await shown()], ['S2 Q3 A3 Q1', `ada:S1 ${HERS} ${FIRST}`]);

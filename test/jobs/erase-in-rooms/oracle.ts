@@ -143,6 +143,16 @@ export class Room {
     return withDoubt(waiting === 'nothing' ? allInDoubt(askers) : askers, withdrawn);
   }
 
+  /** After an answer with an author, a nameless one may be an announcement. */
+  #kindForClaims(kind: Kind): Kind {
+    const before = this.current.findLast(
+      (entry) =>
+        !['post', 'prompt'].includes(entry.kind) &&
+        (entry.kind !== 'answer' || entry.author !== NOBODY),
+    );
+    return kind === 'answer' && before?.kind === 'answer' ? 'post' : kind;
+  }
+
   append({ seq, kind, author, marker }: NewEntry, askers = this.askers()): Entry {
     const entry: Entry = {
       seq,
@@ -150,7 +160,7 @@ export class Room {
       author,
       words: [{ marker, by: NOBODY }],
       askers,
-      claims: claimsOf(kind, author, askers),
+      claims: claimsOf(this.#kindForClaims(kind), author, askers),
       copies: [],
       place: 'current',
       hasMoved: false,
@@ -210,7 +220,7 @@ export class Room {
   }
 
   openDraft(id: string, author: string, chunk: string): Draft {
-    const claims = claimsOf('answer', author, this.askers());
+    const claims = claimsOf(this.#kindForClaims('answer'), author, this.askers());
     const afterSeq = this.lastSeq;
     const draft = { id, author, chunk, afterSeq, claims, mayBeStopped: false, isOpen: true };
     this.drafts.push(draft);

@@ -13,7 +13,7 @@ class Dumpable(Protocol):
 
 
 NewMessage = Mapping[str, Any] | Dumpable
-"""``{"role": …, "content": …}``, or ``parts`` instead of ``content``; also ``id``, ``metadata`` and ``token_count``."""
+"""``{"role": …, "content": …}``, or ``parts`` instead of ``content``; also ``id``, ``author``, ``metadata`` and ``token_count``."""
 NewMessages = Sequence[NewMessage]
 Provider = Literal["openai", "anthropic", "ai-sdk", "openai-responses", "gemini", "bedrock"]
 Attachments = Literal["links"]
@@ -31,7 +31,7 @@ class Message(TypedDict):
     inserted_at: str
     id: NotRequired[str]
     author: NotRequired[str]
-    """The person whom its request named. Absent in windows."""
+    """The person whom it or its request named. Absent in windows."""
     edited_at: NotRequired[str]
     replaced_at_version: NotRequired[int]
     branch: NotRequired[bool]

@@ -141,11 +141,13 @@ function eraseMessages(tx: Transaction, command: Step): Reply {
  * `hasLeftovers` if some may remain: their askers are uncertain, they are too many for one step, or
  * more messages have arrived than the one page that is read here.
  */
-function withUnreadMessages({ rows, context, header, config }: Target, step: Step): Step {
+function withUnreadMessages(target: Target, step: Step): Step {
+  const { rows, context, header, config, format } = target;
   const { lastSeq } = header;
   const isUnread = (seq: number): boolean => versionOfSeq(rows, context, seq) > step.readVersion;
   const from = { seq: firstWhere(1, lastSeq + 1, isUnread) };
-  const source = { rows, context, lastSeq, ownership: ownershipOf(config) };
+  const ignoresAnnouncements = !hasRule(format, 'announcements');
+  const source = { rows, context, lastSeq, ownership: ownershipOf(config), ignoresAnnouncements };
   const { seqs, unsure, next } = authoredPage(source, { person: step.person, from });
   const sure = minus(seqs, unsure);
   const hers = sure.length === 0 ? [] : seqsOf(minus(sure, erasedSeqs(rows, context)));

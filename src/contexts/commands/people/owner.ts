@@ -4,6 +4,8 @@
  */
 import { responds } from '../../../messages/turns.ts';
 import { isVisible } from '../../records/context-record.ts';
+import { hasRule } from '../../records/format-rules.ts';
+import type { MessageRow } from '../../records/message.ts';
 import { billedIn, mayGetOwner, ownedBy, personOf } from '../../records/people/ownership.ts';
 import type { Ownership } from '../../records/people/ownership.ts';
 import { addedQuestions, addedRows, draftOf, hadQuestion, kindIn } from './change.ts';
@@ -50,17 +52,30 @@ function keepsOwner(change: Change, ownership: Ownership): boolean {
 }
 
 /**
- * The people who write in this command: the sender and, for an import or a fork, the authors of the
- * added messages. Otherwise stored authors are ignored, because an edit or a rewind may store other
- * people's messages again.
+ * The people who write in this command: the sender, and the authors that it gives the added
+ * messages. Except in an import or a fork, other stored authors are ignored, because an edit or a
+ * rewind may store other people's messages again.
  */
 function peopleOf(change: Change, ownership: Ownership): string[] {
   const { command } = change;
   if (command.type === 'append' && command.messages.length === 0) return [];
   const isImport = command.type === 'append' && command.imported !== undefined;
-  const rows = isImport || command.type === 'copy' ? addedRows(change) : [];
+  const rows = isImport || command.type === 'copy' ? addedRows(change) : givenRows(change);
   const people = [senderOf(change), ...rows.map((row) => personOf(row, ownership))];
   return people.filter((person) => person !== '');
+}
+
+/** The added messages whose author the command names, and who is not its sender. */
+function givenRows(change: Change): MessageRow[] {
+  const { command, format } = change;
+  const append = command.type === 'draft_finish' ? command.append : command;
+  if (!('messages' in append && 'rewindTo' in append) || !hasRule(format, 'givenAuthors'))
+    return [];
+  const others = append.messages.flatMap(({ author }) =>
+    author && author !== senderOf(change) ? author : [],
+  );
+  const given = new Set(others);
+  return given.size === 0 ? [] : addedRows(change).filter(({ author }) => given.has(author));
 }
 
 /**

@@ -13,7 +13,8 @@
  */
 import { BOOL, list, record, row, UINT, type ValueOf } from '../../../base/codec.ts';
 import { COMMAND_FORMAT, type Command, type CommandOf } from '../commands.ts';
-import { decodeMessageRow } from '../message.ts';
+import { hasRule } from '../format-rules.ts';
+import { decodeMessageRow, type NewMessage } from '../message.ts';
 import { erasureTerms, hashOf } from '../metadata-index.ts';
 import { contributorsIn } from './contributions.ts';
 import { namesIn, type Labels } from './ownership.ts';
@@ -128,7 +129,7 @@ function fencesIn(rows: Source, bucket: string) {
 function hashesOf(rows: Rows, { command, format }: Formatted): number[] {
   const { context } = command;
   const tenant = tenantOf(context);
-  const people = peopleIn(command).map((person) => personHash(tenant, person));
+  const people = peopleIn(command, format).map((person) => personHash(tenant, person));
   const settings = creationIn(command);
   // Filter hashes matter only for a command that creates its context. If the context exists, the
   // erasure finds and purges it, and a purged context refuses late writes anyway.
@@ -169,9 +170,18 @@ function creationIn(command: Command): Partial<Labels> | null {
   }
 }
 
-function peopleIn(command: Command): string[] {
-  const people = new Set([command.origin?.person, ...namedIn(command)]);
+function peopleIn(command: Command, format: number): string[] {
+  const authors = hasRule(format, 'givenAuthors')
+    ? furtherMessagesIn(command).map(({ author }) => author)
+    : [];
+  const people = new Set([command.origin?.person, ...namedIn(command), ...authors]);
   return [...people].flatMap((person) => person || []);
+}
+
+/** The new messages of commands other than `append` that may name their authors. */
+function furtherMessagesIn(command: Command): readonly NewMessage[] {
+  if (command.type === 'compact') return command.replacement;
+  return command.type === 'draft_finish' ? command.append.messages : [];
 }
 
 /** The people whom a command makes the owner or an author, beside the one who sent it. */
