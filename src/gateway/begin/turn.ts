@@ -73,7 +73,15 @@ export interface OpenTurn
   readonly unstoredPrompt: WritePlan['unstoredPrompt'];
   readonly receipt: Pick<
     Receipt,
-    'request' | 'key' | 'callerMark' | 'isRetry' | 'history' | 'echo' | 'changes' | 'unsummarised'
+    | 'request'
+    | 'key'
+    | 'callerMark'
+    | 'isRetry'
+    | 'history'
+    | 'withholds'
+    | 'echo'
+    | 'changes'
+    | 'unsummarised'
   >;
   /** The length of the request's list of messages. */
   readonly requestCount: number;
@@ -169,6 +177,7 @@ export async function beginTurn(
       callerMark: mayRetry(person, people.author) ? undefined : callerMark,
       isRetry: (call.isRetry && turn.key === null) || undefined,
       history: plan.wholeCount ?? undefined,
+      withholds: planned.withholds,
       echo: ownPlaces(plan.echo, info),
       ...summaryUse.receipt,
     },

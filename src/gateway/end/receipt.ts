@@ -102,6 +102,8 @@ export interface Receipt {
   readonly isRetry?: true | undefined;
   /** The number of messages in the request, if it had the whole history. */
   readonly history?: number | undefined;
+  /** The program has deleted messages from its whole history, and the log has kept them. */
+  readonly withholds?: true | undefined;
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   readonly isCut?: true | undefined;

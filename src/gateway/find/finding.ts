@@ -18,7 +18,6 @@ import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
 import { markOf } from '../plan/retries.ts';
 import type { Answer } from '../protocols/protocol.ts';
 import type { LogDigester } from './log-digest.ts';
-import type { Anchor } from './match-conversation.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
 /**
@@ -52,11 +51,11 @@ export interface PlannedTurn extends Found {
   readonly own?: {
     /** True if the log has exactly the request's messages once the plan is applied. */
     readonly isExact: boolean;
-    /** The answer at which request and log line up, if the plan keeps the log before it. */
-    readonly anchor?: Anchor;
     /** The conversation whose window decides which messages stay if the request is cut. */
     readonly conversation: StoredConversation;
   };
+  /** See Receipt. */
+  readonly withholds?: true | undefined;
   /** Computes the index keys of the model's answer. Absent if the call names its conversation. */
   readonly fingerprintsOf?: ((answer: Answer) => AnswerKeys) | undefined;
   /**

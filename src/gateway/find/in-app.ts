@@ -270,7 +270,7 @@ export class AppSearch {
       plan: taken ? { ...plan, edits: [...plan.edits, { seq: last.seq, message: taken }] } : plan,
       messages: this.#messages,
       previous,
-      own: { isExact: hasHistory && plan.hasPrompt, anchor, conversation },
+      own: { isExact: hasHistory && plan.hasPrompt, conversation },
       fingerprintsOf: fingerprinting(this.#hasher, hasHistory),
       isGuess: true,
     };

@@ -14,9 +14,10 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { contextNotFound, type OpenDraft } from '../../queries/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
-import { receiptOf } from '../end/receipt.ts';
+import { receiptOf, type Receipt } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
-import { promptOf, type LogEnd, type TurnRequest } from '../plan/log-changes.ts';
+import { itemsOf } from '../plan/history.ts';
+import { promptOf, type LogEnd, type TurnRequest, type WritePlan } from '../plan/log-changes.ts';
 import { replacerOf } from '../plan/replaceable.ts';
 import { identityOf } from '../plan/retries.ts';
 import { isCallersSideRequest, planCallersTurn, type RoomRequest } from '../plan/rooms.ts';
@@ -195,6 +196,8 @@ async function decide(
   const plan = await planIn(found, { ...request, afterSeq });
   if (plan.kind === 'replay') return { ...plan, conversation };
   if (plan.kind === 'fork') return { ...plan, found };
+  const before = receiptOf(log.messages.findLast(receiptOf));
+  const withholds = info?.shared !== true && isWithholding(plan, { messages, before });
   return {
     kind: 'turn',
     ...found,
@@ -202,10 +205,29 @@ async function decide(
     messages,
     replaces: drafts[0],
     arrivalVersion: arrival.version,
-    previous: receiptOf(log.messages.findLast(receiptOf)),
+    previous: before,
     logDigestOf: digests?.digester(info, plan),
-    ...(plan.isOwnHistory && { own: { isExact: false, conversation } }),
+    ...ownHistoryIn(conversation, plan, withholds),
   };
+}
+
+function ownHistoryIn(conversation: StoredConversation, plan: WritePlan, withholds: boolean) {
+  if (!withholds && plan.isOwnHistory !== true) return {};
+  return { own: { isExact: false, conversation }, withholds: withholds || undefined };
+}
+
+/**
+ * Whether the program has sent its whole history until it left out a part of the middle. It keeps
+ * its own history then. If it deletes its first turns too, its request looks like the last turns
+ * of the log, but the window must not bring the others back.
+ */
+function isWithholding(
+  plan: WritePlan,
+  { messages, before }: Pick<Search, 'messages'> & { readonly before: Receipt | undefined },
+): boolean {
+  if (plan.wholeCount !== null || plan.needsWindow === true) return false;
+  if (before?.withholds === true) return itemsOf(messages).some(({ isAnswer }) => isAnswer);
+  return plan.isOwnHistory === true && before?.history !== undefined;
 }
 
 /** Throws ApiError context_not_found. */

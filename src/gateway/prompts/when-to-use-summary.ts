@@ -8,7 +8,6 @@
  *
  * The log is not changed for that. changing-history.ts bounds the cost of frequent changes.
  */
-import { nullIfUnreadable } from '../../base/errors.ts';
 import { dialectOf } from '../../messages/dialects.ts';
 import { UNSUMMARISED, type Unsummarised } from '../../messages/unsummarised.ts';
 import { SentHistory } from '../../models/index.ts';
@@ -17,6 +16,7 @@ import { prefixIn, type HistoryPrefix } from '../../reads/index.ts';
 import type { Turn } from '../call.ts';
 import { receiptOf, type Receipt } from '../end/receipt.ts';
 import type { PlannedTurn } from '../find/finding.ts';
+import { nullIfGone } from '../find/stored-conversation.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { promptOf, type WritePlan } from '../plan/log-changes.ts';
 import type { CallSettings } from '../plan/settings.ts';
@@ -56,11 +56,14 @@ export async function summaryUseOf(
   const { own, messages, previous, info } = planned;
   if (!hasSummaryPolicy(planned, settings)) return { receipt: {} };
   if (own === undefined) return namedUseOf(call, planned, settings);
+  // A room's summary is everybody's, so no member's request may replace it or stop it.
+  if (info?.shared === true && !own.isExact)
+    return { receipt: {}, differs: true, loggedOf: () => false };
   const history = historyOf(messages);
   const isLogged = own.isExact && equalsLog(history, previous);
   const query = { readsReceipts: !isLogged };
   const isNew = info === null && own.conversation === planned.conversation;
-  const stored = isNew ? null : await own.conversation.summaries(query).catch(nullIfUnreadable);
+  const stored = isNew ? null : await own.conversation.summaries(query).catch(nullIfGone);
   const newest = stored?.next ?? stored?.shown;
   // After a rewind, the log may equal the request again and still have a summary of another one.
   if (isLogged && newest?.isOfRequest !== true) {
@@ -68,10 +71,7 @@ export async function summaryUseOf(
     return { receipt: { unsummarised }, loggedOf: history.withAnswer() };
   }
   const { changes, stableChars } = changesOf(history, { newest, before: previous?.changes });
-  const obstacle =
-    obstacleOf(call, planned, settings) ??
-    (isShort(call, planned, settings) ? 'short' : undefined) ??
-    (stableChars === 0 ? 'changing' : undefined);
+  const obstacle = requestObstacleOf(call, planned, settings) ?? changingIf(stableChars);
   const mayOffer = obstacle === undefined && own.conversation === planned.conversation;
   return {
     receipt: { changes, unsummarised: obstacle ?? 'changed' },
@@ -79,6 +79,15 @@ export async function summaryUseOf(
     loggedOf: () => false,
     ...(mayOffer && { offer: { history, stableChars } }),
   };
+}
+
+function requestObstacleOf(call: Turn, planned: PlannedTurn, settings: CallSettings) {
+  const obstacle = obstacleOf(call, planned, settings);
+  return obstacle ?? (isShort(call, planned, settings) ? 'short' : undefined);
+}
+
+function changingIf(stableChars: number): Unsummarised | undefined {
+  return stableChars === 0 ? 'changing' : undefined;
 }
 
 /**
@@ -106,8 +115,7 @@ async function namedUseOf(
   const loggedOf = history.withAnswer();
   if (plan.rewindTo === null || !plan.messages.some(isAnswer)) return { receipt: {}, loggedOf };
   const { changes, stableChars } = changesOf(history, { before: previous?.changes });
-  const unsummarised = stableChars === 0 ? 'changing' : undefined;
-  return { receipt: { changes, unsummarised }, loggedOf };
+  return { receipt: { changes, unsummarised: changingIf(stableChars) }, loggedOf };
 }
 
 export function historyOf(messages: readonly ItemMessage[]): SentHistory {

@@ -18,6 +18,7 @@ import {
   type SourcedSummary,
   type SummaryGoal,
 } from '../../reads/index.ts';
+import type { StoredMessage } from '../../service/index.ts';
 import { roughTokens } from '../rough-tokens.ts';
 import type { PieceSource, Store } from './piece-source.ts';
 import { hasResults, isAnswer, textOf, type SentHistory } from './sent-history.ts';
@@ -25,8 +26,8 @@ import { CLIENT } from './summary-calls.ts';
 
 /** Most characters for each token of a piece. Denser text makes the piece shorter. */
 const CHARS_PER_TOKEN = 4;
-/** The log's newest messages that are read for their dates. */
-const DATED_MAX = 1000;
+/** The log's newest messages that are read for their dates and ids. */
+const READ_MAX = 1000;
 
 export interface SentRequest {
   readonly history: SentHistory;
@@ -37,6 +38,12 @@ export interface SentRequest {
   readonly lastSeq: number;
   /** Of the request's messages, with their files. */
   readonly bytes: number;
+}
+
+interface KnownMessages {
+  /** The times of the log's messages, by their texts. A repeated text has none. */
+  readonly dates: Map<string, string | undefined>;
+  readonly items: Map<string | undefined, StoredMessage>;
 }
 
 /** The work that passes from one request of a context to the next. */
@@ -56,7 +63,7 @@ export class RequestPieces implements PieceSource {
   #range: Pick<SummaryGoal, 'from' | 'to'> | undefined;
   /** The summary that the last piece extends. */
   #base: SourcedSummary | undefined;
-  #dates: Promise<Map<string, string | undefined>> | undefined;
+  #log: Promise<KnownMessages> | undefined;
 
   /** `earlier`: the pieces of an older request, whose work this one may continue. */
   constructor(
@@ -158,35 +165,41 @@ export class RequestPieces implements PieceSource {
     // A piece that can end before a call does not end between it and its results.
     const unit = messages.findLastIndex((_, i) => i <= last && startsUnit(messages, i));
     if (limit < end && unit > first) last = unit;
-    const dated = await this.#withDates(first, last);
-    return { transcript: transcriptOf(dated), to: offsets[last] ?? end, count: last - first };
+    const taken = await this.#completed(first, last);
+    return { transcript: transcriptOf(taken), to: offsets[last] ?? end, count: last - first };
   }
 
-  /** Requests have no dates. A message gets that of the first one from it on that the log has. */
-  async #withDates(first: number, last: number) {
+  /**
+   * Adds what only the log knows. A message gets the date of the first one from it on that the log
+   * has, and an `item_reference` gets its content.
+   */
+  async #completed(first: number, last: number) {
     const { text, offsets, messages } = this.request.history;
-    const dates = await (this.#dates ??= this.#readDates());
+    const { dates, items } = await (this.#log ??= this.#readLog());
     let date: string | undefined;
     const newestFirst = [...messages.entries()].slice(first, last).toReversed();
-    const dated = newestFirst.map(([i, { role, parts }]) => {
-      date = dates.get(text.slice(offsets[i], offsets[i + 1])) ?? date;
+    const completed = newestFirst.map(([i, message]) => {
+      const isReference = message.parts[0]?.['type'] === 'item_reference';
+      const item = isReference ? items.get(message.id) : undefined;
+      date = item?.inserted_at ?? dates.get(text.slice(offsets[i], offsets[i + 1])) ?? date;
+      const { role, parts } = item ?? message;
       return { role, parts, inserted_at: date };
     });
-    return dated.toReversed();
+    return completed.toReversed();
   }
 
-  /** The times of the log's messages, by their texts. A repeated text has none. */
-  async #readDates(): Promise<Map<string, string | undefined>> {
-    const range = { toSeq: this.request.lastSeq, limit: DATED_MAX, files: 'links' } as const;
+  async #readLog(): Promise<KnownMessages> {
+    const range = { toSeq: this.request.lastSeq, limit: READ_MAX, files: 'links' } as const;
     const page = await this.#store.typed
       .tail(this.#context, range, { freshness: 'linearizable', client: CLIENT })
       .catch(nullOn('payload_too_large', 'archive_unavailable', 'context_lost'));
-    const dates = new Map<string, string | undefined>();
+    const known: KnownMessages = { dates: new Map(), items: new Map() };
     for (const message of page?.messages ?? []) {
       const text = textOf(message);
-      dates.set(text, dates.has(text) ? undefined : message.inserted_at);
+      known.dates.set(text, known.dates.has(text) ? undefined : message.inserted_at);
+      if (message.id !== undefined) known.items.set(message.id, message);
     }
-    return dates;
+    return known;
   }
 }
 

@@ -54,6 +54,8 @@ class Chat {
   system = 'You advise gardeners. s0x';
   headers: Record<string, string> = { 'fastpaca-budget': '1000', 'fastpaca-policy': 'summary' };
   id = '';
+  /** False in a room, whose window has other people's facts. */
+  isAlone = true;
   turns = 0;
   readonly #api: Api;
   readonly #base: string;
@@ -81,7 +83,8 @@ class Chat {
     this.id = (await response).headers.get('fastpaca-context') ?? '';
     exchange.answer = answer;
     if (summarises && 'fastpaca-policy' in this.headers) await summarise(this.id);
-    assert.deepEqual([...factsIn(seen.text).difference(factsIn(JSON.stringify(body)))], []);
+    const added = factsIn(seen.text).difference(factsIn(JSON.stringify(body)));
+    if (this.isAlone) assert.deepEqual([...added], []);
     return seen.text;
   }
 
@@ -168,6 +171,57 @@ test('the log keeps what the program has deleted, and a trimmed front is withhel
   assert.match((await stored(chat.id)).join(), /q1x.*a2x/);
   const trace = await tracePhrase(createClient({ baseUrl: url }), { id: chat.id, phrase: 'a1x' });
   assert.match(summaryOf(trace).join(' '), /made of the requests/);
+});
+
+test("at a conversation's URL, a deleted exchange stays away when the first one follows it", async () => {
+  const chat = new Chat('chat', 'contexts');
+  await chat.play(4);
+  chat.history.splice(1, 1);
+  await chat.turn();
+  chat.history.shift();
+  await chat.play(5);
+  await chat.assertRemembered();
+});
+
+test("at a conversation's URL, a whole history withholds its trimmed front", async () => {
+  const chat = new Chat('chat', 'contexts');
+  chat.headers['fastpaca-history'] = 'whole';
+  await chat.play(8);
+  chat.history.shift();
+  await chat.play(2);
+  await chat.assertRemembered();
+});
+
+test("a member's own history does not replace the summary of a room", async () => {
+  const chat = new Chat('chat', 'contexts');
+  await chat.play(1);
+  const path = `${url}/v1/contexts/${chat.id}/messages`;
+  for (const name of ['ada', 'bob']) {
+    const message = { role: 'user', content: `From ${name}. n1x` };
+    await call(path, 'POST', { message }, { 'fastpaca-user': name });
+  }
+  chat.headers['fastpaca-user'] = 'bob';
+  chat.isAlone = false;
+  await chat.play(8);
+  chat.history.splice(3, 1);
+  assert.doesNotMatch(await chat.play(5), /a4x/);
+  assert.match(JSON.stringify(await get(`${chat.id}/context`)), /GIST[^"]*n1x/);
+});
+
+test('a summary has the answers that a request gives only by their ids', async () => {
+  const headers = { 'fastpaca-budget': '1000', 'fastpaca-policy': 'summary' };
+  const input: object[] = [];
+  writer.seen.length = 0;
+  for (let n = 1; n <= 8; n++) {
+    input.push({ role: 'user', content: `Question q${n}x? ${'word '.repeat(150)}` });
+    model.next.push((seen) => say(seen, `Answer a${n}x`, { tokens: undefined }));
+    const body = { model: 'gpt-4o', input };
+    const response = await call(`${url}/v1/apps/ids/responses`, 'POST', body, headers);
+    const [item] = response.json['output'] as { id: string }[];
+    input.push({ type: 'item_reference', id: item?.id });
+    await summarise(response.headers.get('fastpaca-context') ?? '');
+  }
+  assert.ok(writer.seen.some(({ text }) => text.includes('assistant: Answer a2x')));
 });
 
 for (const hasChanged of [false, true]) {
