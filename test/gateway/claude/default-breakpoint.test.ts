@@ -40,8 +40,16 @@ test('the end is marked while questions follow answers within five minutes', asy
   assert.deepEqual(await send('pace', text('Two')), ['Two']);
   assert.deepEqual(await send('pace', text('Three')), ['Three']);
   clock.now += 5 * MINUTE_MS;
-  assert.deepEqual(await send('pace', text('Four'), {}, use('toolu_1')), []);
-  assert.deepEqual(await send('pace', result('toolu_1')), ['tool_result']);
+  assert.deepEqual(await send('pace', text('Four')), []);
+});
+
+test("an agent's steps are marked once its history is long enough to be cached", async () => {
+  const long = { ...result('toolu_2'), content: 'word '.repeat(5000) };
+  assert.deepEqual(await send('steps', text('Task'), {}, use('toolu_1')), []);
+  assert.deepEqual(await send('steps', result('toolu_1'), {}, use('toolu_2')), []);
+  assert.deepEqual(await send('steps', long, {}, use('toolu_3')), ['tool_result']);
+  clock.now += 5 * MINUTE_MS;
+  assert.deepEqual(await send('steps', result('toolu_3')), []);
 });
 
 test('a policy with cache marks after any pause', async () => {
