@@ -1,6 +1,7 @@
 /**
  * A checkpointer of LangGraph. A thread is one context. Its messages are checkpoints, channel values and writes of tasks, each with an
  * id that follows from what it is, so that no step costs more in a longer thread. They count no tokens: no model reads them.
+ * Between them stands the thread's transcript: see adapters/langchain/transcripts.ts.
  */
 import {
   BaseCheckpointSaver, compareWritesSortKeys, getCheckpointId, maxChannelVersion, TASKS, uuid5, WRITES_IDX_MAP, writesSortKey,
@@ -12,6 +13,7 @@ import type { Context } from './client/context.ts';
 import { FastpacaError, isRace } from './client/errors.ts';
 import { ifExists } from './adapters/history.ts';
 import { KnownAnswers } from './adapters/langchain/model-calls.ts';
+import { appendWithTranscript, Transcripts } from './adapters/langchain/transcripts.ts';
 import { usageHandler, type UsageHandler } from './adapters/langchain/usage-handler.ts';
 import { through } from './adapters/packing.ts';
 import { Reports, type UsageOptions } from './adapters/usage.ts';
@@ -60,6 +62,7 @@ export interface FastpacaSaverOptions extends UsageOptions {
   readonly client?: Client;
   /** Context ids are this and the id of the thread. Default: `langgraph:`. */
   readonly prefix?: string;
+  /** With a serializer of your own, which may encrypt, threads get no readable transcript. */
   readonly serde?: SerializerProtocol;
   /** Settings of a new thread's context, such as `metadata` and `ttl_seconds`. Its policy is always `manual`. */
   readonly settings?: Settings | ((threadId: string, config: Config) => Settings) | undefined;
@@ -78,9 +81,12 @@ export class FastpacaSaver extends BaseCheckpointSaver {
   /** A graph writes an answer many times: as a task's output, in each checkpoint, and as a subgraph's output. */
   readonly #known: KnownAnswers | undefined;
   readonly #reports: Reports;
+  readonly #transcripts = new Transcripts();
+  readonly #defaultSerde: SerializerProtocol | undefined;
 
   constructor({ client = createClient(), prefix = 'langgraph:', serde, settings, branching = true, ...usage }: FastpacaSaverOptions = {}) {
     super(serde);
+    this.#defaultSerde = serde ? undefined : this.serde;
     this.#client = client;
     this.#prefix = prefix;
     this.#settings = settings;
@@ -96,7 +102,22 @@ export class FastpacaSaver extends BaseCheckpointSaver {
 
   async getTuple(config: Config): Promise<CheckpointTuple | undefined> {
     const { thread_id, checkpoint_ns = '' } = config.configurable ?? {};
-    return thread_id === undefined ? undefined : this.#tuple(thread_id, checkpoint_ns, getCheckpointId(config) || NEWEST);
+    if (thread_id === undefined) return undefined;
+    const context = this.#context(thread_id);
+    const message = await find(context, idOf('checkpoint', checkpoint_ns, getCheckpointId(config) || NEWEST));
+    if (message === undefined) return undefined;
+    const tuple = await this.#tuple(thread_id, checkpoint_ns, message);
+    const transcripts = this.#transcriptsIn(checkpoint_ns);
+    transcripts?.loaded(context.id, tuple.checkpoint, message.metadata['transcript'] === true);
+    transcripts?.wrote(context.id, tuple.checkpoint.id, tuple.pendingWrites ?? [], '');
+    return tuple;
+  }
+
+  override async getDeltaChannelHistory(options: Parameters<BaseCheckpointSaver['getDeltaChannelHistory']>[0]): ReturnType<BaseCheckpointSaver['getDeltaChannelHistory']> {
+    const history = await super.getDeltaChannelHistory(options);
+    const { thread_id, checkpoint_ns = '', checkpoint_id } = options.config.configurable ?? {};
+    if (checkpoint_id) this.#transcriptsIn(checkpoint_ns)?.replayed(this.#context(thread_id).id, checkpoint_id, history);
+    return history;
   }
 
   /** Newest first. Without a thread_id: of all threads, one after the other. */
@@ -109,7 +130,8 @@ export class FastpacaSaver extends BaseCheckpointSaver {
       for await (const { ns, checkpoint } of checkpoints(this.#context(thread))) {
         if (left <= 0) return;
         if (ns !== (checkpoint_ns ?? ns) || checkpoint !== (id || checkpoint) || (end !== '' && checkpoint >= end)) continue;
-        const tuple = await this.#tuple(thread, ns, checkpoint);
+        const message = await find(this.#context(thread), idOf('checkpoint', ns, checkpoint));
+        const tuple = message && (await this.#tuple(thread, ns, message));
         const metadata: Readonly<Record<string, unknown>> = { ...tuple?.metadata };
         if (tuple === undefined || !Object.entries(filter).every(([key, value]) => metadata[key] === value)) continue;
         yield tuple;
@@ -118,12 +140,14 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     }
   }
 
-  /** One call, with the values that are new. */
+  /** One call, with the values and messages that are new. */
   async put(config: Config, checkpoint: Checkpoint, metadata: CheckpointMetadata, newVersions: ChannelVersions): Promise<Config> {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id: parent } = config.configurable ?? {};
     const context = this.#context(thread_id, config);
     const { channel_values: values, ...rest } = checkpoint;
     const reports = this.#known?.take(context, Object.keys(newVersions).map((channel) => values[channel]));
+    const hasDeltas = Object.keys(metadata.counters_since_delta_snapshot ?? {}).length > 0;
+    const addition = this.#transcriptsIn(ns)?.next(context.id, { parent, checkpoint, newVersions, hasDeltas });
     const changed = Object.entries(newVersions).filter(([channel]) => channel in values).map(async ([channel, version]) => ({
       id: idOf('value', ns, channel, version),
       role: 'value',
@@ -132,14 +156,15 @@ export class FastpacaSaver extends BaseCheckpointSaver {
       token_count: 0,
     }));
     const stored: Stored = { checkpoint: rest, channels: Object.keys(values), metadata, parent };
-    const record = { parts: [await this.#dump(stored)], metadata: { ns, checkpoint: checkpoint.id }, token_count: 0 };
-    const messages = [
+    const record = { parts: [await this.#dump(stored)], metadata: { ns, checkpoint: checkpoint.id, ...(addition?.isFlagged && { transcript: true }) }, token_count: 0 };
+    const rows = [
       ...(await Promise.all(changed)),
       { id: idOf('checkpoint', ns, checkpoint.id), role: 'checkpoint', ...record },
       { id: idOf('checkpoint', ns, NEWEST), role: 'newest', ...record },
     ];
-    if (this.#branching || ns !== '') await context.append(messages, { upsert: true });
-    else await appendAfter(context, [parent, checkpoint.id], messages);
+    const append = (all: readonly NewMessage[]): Promise<unknown> => (this.#branching || ns !== '' ? context.append(all, { upsert: true }) : appendAfter(context, [parent, checkpoint.id], all));
+    await appendWithTranscript({ messages: addition?.messages ?? [], rows }, append);
+    addition?.confirm();
     if (metadata.source === 'loop' || (metadata.source === 'input' && ns !== '')) reports?.forEach((report) => this.#reports.send(context, report));
     return { configurable: { thread_id, checkpoint_ns: ns, checkpoint_id: checkpoint.id } };
   }
@@ -150,6 +175,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     const context = this.#context(thread_id, config);
     if (checkpoint_id === undefined) throw new Error('putWrites needs the checkpoint_id of the checkpoint that the task ran on, in config.configurable.');
     const path = taskPath ?? '';
+    this.#transcriptsIn(ns)?.wrote(context.id, checkpoint_id, writes.map(([channel, value]) => [task, channel, value]), path);
     // Without the path of the task, the next checkpoint tells whether these are input.
     const reports = taskPath === undefined ? [] : this.#known?.take(context, writes);
     const parts = await Promise.all(writes.map(async ([channel, value]) => ({ ...(await this.#dump(value)), channel })));
@@ -180,14 +206,17 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     return this.#client.forUserIfValid(user_id ?? userId ?? langgraph_auth_user_id).context(`${this.#prefix}${thread}`, { ...settings, ...SETTINGS });
   }
 
+  /** The messages of a subgraph count once it returns them to the root graph. */
+  #transcriptsIn(ns: string): Transcripts | undefined {
+    return ns === '' && this.serde === this.#defaultSerde ? this.#transcripts : undefined;
+  }
+
   async *#threads(): AsyncGenerator<string, void> {
     for await (const { id } of this.#client.contexts({ prefix: this.#prefix })) yield id.slice(this.#prefix.length);
   }
 
-  async #tuple(thread_id: string, ns: string, id: string): Promise<CheckpointTuple | undefined> {
+  async #tuple(thread_id: string, ns: string, message: Message): Promise<CheckpointTuple> {
     const context = this.#context(thread_id);
-    const message = await find(context, idOf('checkpoint', ns, id));
-    if (message === undefined) return undefined;
     const { checkpoint: rest, channels, metadata, parent } = (await this.#load(context, message.parts[0])) as Stored;
     const configOf = (checkpoint_id: string): Config => ({ configurable: { thread_id, checkpoint_ns: ns, checkpoint_id } });
     const value = async (channel: string): Promise<[string, unknown][]> => {

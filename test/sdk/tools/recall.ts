@@ -148,12 +148,9 @@ const FRAMEWORKS: Record<string, (turn: Turn) => Promise<unknown>> = {
       .addEdge(START, 'model')
       .addConditionalEdges('model', toolsCondition)
       .addEdge('tools', 'model')
-      .compile({ checkpointer: new FastpacaSaver({ client, settings }) });
+      .compile({ checkpointer: new FastpacaSaver({ client, prefix: '', settings }) });
     const config = { configurable: { thread_id: chat } };
-    const { messages } = await graph.invoke({ messages: [said(text)] }, config);
-    const options = { client, sessionId: chat, settings, reportUsage: false };
-    const turn = messages.slice(messages.findLastIndex(({ type }) => type === 'human'));
-    await new FastpacaChatMessageHistory(options).addMessages(turn);
+    await graph.invoke({ messages: [said(text)] }, config);
   },
 };
 

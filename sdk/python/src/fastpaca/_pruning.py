@@ -1,4 +1,4 @@
-"""Erases checkpoints of a LangGraph thread, with the writes and values that only they use.
+"""Erases checkpoints of a LangGraph thread, with the writes, values and messages that only they use.
 
 A checkpoint is first replaced by a marker that names these. Readers therefore find no checkpoint
 without its values, and the next call completes an interrupted one.
@@ -8,8 +8,11 @@ import secrets
 from dataclasses import dataclass
 from typing import Any
 
+from ._adapters.langgraph_messages import new_message
+from ._adapters.langgraph_transcripts import Listed, append_in_parts
 from ._context import AsyncContext
 from ._errors import FastpacaError, ignore, is_erased
+from ._frameworks import as_user
 from ._types import Message
 
 Key = tuple[str, str]
@@ -38,8 +41,6 @@ class ThreadIndex:
     messages: list[Message]
     """Without their parts."""
     checkpoints: dict[Key, Entry]
-    region_ends: dict[int, Key]
-    """Last seq of each region of writes. Readers take a gap there for the end of the log."""
 
     def outdated(self) -> set[Key]:
         """All but the latest checkpoints, and the ancestors that their delta channels replay."""
@@ -69,7 +70,14 @@ class ThreadIndex:
     def markers(self) -> dict[int, dict[str, Any]]:
         return {m["seq"]: m["metadata"] for m in self.messages if m["role"] == "deleted"}
 
-    async def erase(self, keys: set[Key]) -> None:
+    def transcript(self) -> list[dict[str, Any]]:
+        """Its messages, oldest first. A marker stands for a message that is being moved, and for its copy."""
+        moving = [{**marker["message"], "seq": seq} for seq, marker in self.markers().items() if "message" in marker]
+        names = {row["id"] for row in moving}
+        rows = [dict(m) for m in self.messages if m.get("id", "").startswith("message:") and m["id"] not in names]
+        return sorted([*moving, *rows], key=lambda row: row["seq"])
+
+    async def erase(self, keys: set[Key], kept_messages: Listed) -> None:
         kept = {key: entry for key, entry in self.checkpoints.items() if key not in keys}
         for namespace, latest_id in {(key[0], self.checkpoints[key].latest_id) for key in keys}:
             await self._move_latest(namespace, latest_id, keys)
@@ -78,6 +86,7 @@ class ThreadIndex:
             entry = self.checkpoints[key]
             markers[entry.seq] = {"checkpoint": key, "values": entry.value_ids}
             await self._delete(entry.seq, markers[entry.seq])
+        await self._erase_messages(kept_messages, markers)
         gone = {tuple(marker.get("checkpoint", ())) for marker in markers.values()} - kept.keys()
         values = {name for marker in markers.values() for name in marker.get("values", ())}
         values -= {name for entry in kept.values() for name in entry.value_ids}
@@ -86,11 +95,26 @@ class ThreadIndex:
             for m in self.messages
             if m.get("id") in values or (m["role"] == "writes" and tuple(m["metadata"]["checkpoint"]) in gone)
         ]
-        for seq in [*unused, *markers]:
-            if seq not in self.region_ends or self.region_ends[seq] in gone:
-                await self._delete(seq, None)
-            elif seq not in markers:
-                await self._delete(seq, {})
+        for seq in [*unused, *sorted(markers, reverse=True)]:
+            await self._delete(seq, None)
+
+    async def _erase_messages(self, kept: Listed, markers: dict[int, dict[str, Any]]) -> None:
+        """A former content is erased only with its message. So an edited message moves to the end of the log, and the
+        later ones follow it. Their markers are added to ``markers``."""
+        moved: list[tuple[dict[str, Any], dict[str, Any]]] = []
+        for row in self.transcript():
+            # The writes of a delta channel do not tell which repetition they are.
+            message = kept.get(row["id"]) or kept.get(row["id"].partition(" ")[0])
+            if message is None:
+                await self._delete(row["seq"], None)
+            elif moved or "edited_at" in row or row["seq"] in markers:
+                facts = {name: row[name] for name in ("id", "metadata", "inserted_at", "author") if name in row}
+                markers[row["seq"]] = {"message": facts}
+                await self._delete(row["seq"], markers[row["seq"]])
+                moved.append((row, new_message(row["id"], message)))
+        for row, copy in moved:
+            copy |= {"metadata": row["metadata"], "inserted_at": row["inserted_at"]}
+            await append_in_parts(as_user(self.context, row.get("author")), [copy])
 
     def _delta_channels(self) -> set[str]:
         return {name for entry in self.checkpoints.values() for name in entry.delta_channels}

@@ -7,6 +7,8 @@ checkpoint of a namespace, and is replaced in the same step in which that is app
 one checkpoint have no common id. They are near each other in the log: the first is found by its id, the others
 follow within ``REGION`` messages. A write further away begins another region, with the next id.
 
+Between them stands the thread's transcript: see ``_adapters/langgraph_transcripts.py``.
+
 Messages with the role ``call`` are left by earlier versions, and nothing reads them.
 """
 
@@ -35,7 +37,10 @@ from langgraph.checkpoint.base import (
     get_checkpoint_metadata,
 )
 from langgraph.checkpoint.serde.base import SerializerProtocol
+from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 
+from ._adapters.langgraph_messages import message_channels, messages_in_write
+from ._adapters.langgraph_transcripts import Listed, Step, Transcripts, append_with_transcript, messages_of_state
 from ._adapters.langgraph_usage import KnownAnswers, UsageHandler
 from ._adapters.usage import report_usage
 from ._blocking import Client, client_over
@@ -44,7 +49,7 @@ from ._context import AsyncContext
 from ._errors import FastpacaError, ignore
 from ._frameworks import as_user, find_message
 from ._net import AsyncioNet, BlockingNet, iterate, run
-from ._pruning import Entry, ThreadIndex
+from ._pruning import Entry, Key, ThreadIndex
 from ._types import Message
 
 REGION = 32
@@ -67,7 +72,8 @@ SETTINGS: Mapping[str, Any] = {"policy": {"strategy": "manual"}}
 class FastpacaSaver(BaseCheckpointSaver[str]):
     """Works with ``invoke`` and ``ainvoke``. Without ``client``: that of ``FASTPACA_URL``. Contexts are named
     ``prefix`` + thread id, and created with ``settings``: those of ``client.context``, or a function of the thread id
-    that returns them. With ``report_usage``, each answer of a model is added to the costs of its thread."""
+    that returns them. With ``report_usage``, each answer of a model is added to the costs of its thread. With a
+    ``serde``, which may encrypt, threads get no readable transcript."""
 
     def __init__(
         self,
@@ -85,6 +91,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         self._asyncio = client_over(AsyncioNet(), client)
         self._regions: dict[str, tuple[int, int]] = {}
         self._known = KnownAnswers(is_on=report_usage)
+        self._transcripts = Transcripts() if serde is None else None
 
     def usage_handler(self, config: RunnableConfig) -> BaseCallbackHandler:
         """For the ``callbacks`` of a run in this thread: also reports calls that are stopped or never stored."""
@@ -95,6 +102,12 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
 
     async def aget_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return await self._get(self._asyncio, config)
+
+    def get_delta_channel_history(self, *, config: RunnableConfig, channels: Sequence[str]) -> Mapping[str, Any]:
+        return self._replayed(config, super().get_delta_channel_history(config=config, channels=channels))
+
+    async def aget_delta_channel_history(self, *, config: RunnableConfig, channels: Sequence[str]) -> Mapping[str, Any]:
+        return self._replayed(config, await super().aget_delta_channel_history(config=config, channels=channels))
 
     def list(
         self,
@@ -194,6 +207,16 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
     def _settings_of(self, thread_id: str) -> Mapping[str, Any]:
         return {**SETTINGS, **(self._settings(thread_id) if callable(self._settings) else self._settings)}
 
+    def _transcripts_in(self, namespace: str) -> Transcripts | None:
+        """The messages of a subgraph count once it returns them to the root graph."""
+        return self._transcripts if not namespace and type(self.serde) is JsonPlusSerializer else None
+
+    def _replayed(self, config: RunnableConfig, history: Mapping[str, Any]) -> Mapping[str, Any]:
+        place, checkpoint_id = config["configurable"], get_checkpoint_id(config)
+        if checkpoint_id and (transcripts := self._transcripts_in(place.get("checkpoint_ns", ""))):
+            transcripts.replayed(self._context(self._blocking, place["thread_id"]).id, checkpoint_id, history)
+        return history
+
     async def _copy(self, client: AsyncClient, source: str, target: str) -> None:
         metadata = self._settings_of(target).get("metadata")
         await self._context(client, source).fork(f"{self._prefix}{target}", metadata=metadata)
@@ -206,7 +229,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
                 await self._delete(client, thread_id)
             else:
                 index = await self._index(self._context(client, thread_id))
-                await index.erase(index.outdated())
+                await self._erase(client, index, index.outdated())
         self._regions.clear()
 
     async def _delete_runs(self, client: AsyncClient, run_ids: Sequence[str]) -> None:
@@ -220,16 +243,36 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
                 affected.append(index.context)
         for context in affected:
             index = await self._index(context)
-            await index.erase(index.of_runs(runs))
+            await self._erase(client, index, index.of_runs(runs))
         self._regions.clear()
 
+    async def _erase(self, client: AsyncClient, index: ThreadIndex, keys: set[Key]) -> None:
+        if keys or index.markers():
+            await index.erase(keys, await self._kept_messages(client, index, keys))
+
+    async def _kept_messages(self, client: AsyncClient, index: ThreadIndex, erased: set[Key]) -> Listed:
+        """The messages that the other checkpoints have, each with its newest content."""
+        log, wanted = _Log(index.context), {row["id"] for row in index.transcript()}
+        found: Listed = {}
+        replayed: set[tuple[str, str]] = set()
+        for namespace, name in sorted(index.checkpoints.keys() - erased, reverse=True):
+            if namespace or wanted <= found.keys():
+                continue
+            entry = index.checkpoints[namespace, name]
+            saved = await self._load(client, log, index.context.id.removeprefix(self._prefix), await log.at(entry.seq))
+            # The messages of a delta channel are in the writes of the parent.
+            deltas = entry.absent_channels.intersection(message_channels(saved.checkpoint["channel_versions"]))
+            replayed |= {(entry.parent[1], channel) for channel in deltas}
+            writes = [value for _, channel, value in saved.pending_writes or () if (name, channel) in replayed]
+            written = {message.name(): message for value in writes for message in messages_in_write(value)}
+            found = messages_of_state(saved.checkpoint) | written | found
+        return found
+
     async def _index(self, context: AsyncContext) -> ThreadIndex:
-        log, index = _Log(context), ThreadIndex(context, [], {}, {})
+        log, index = _Log(context), ThreadIndex(context, [], {})
         async for message in log.backwards():
             facts = message["metadata"]
             index.messages.append({**message, "parts": []})
-            if message["role"] == "writes" and "id" in message and "checkpoint" in facts:
-                index.region_ends[message["seq"] + REGION - 1] = tuple(facts["checkpoint"])
             if message["role"] == "checkpoint" and "apart" in facts:
                 index.checkpoints[facts["namespace"], facts["checkpoint"]] = self._entry(await log.whole(message))
         return index
@@ -263,14 +306,20 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         reports = self._known.take(context.id, [values.get(channel) for channel in new_versions])
         for channel in new_versions:
             if type(values.get(channel)).__name__ == "_TranscriptWrite":
-                values[channel] = await self._transcript(_Log(context), config, channel, values[channel])
+                values[channel] = await self._whole_list(_Log(context), config, channel, values[channel])
         apart = [channel for channel, value in values.items() if not _is_small(value)]
         small = {channel: value for channel, value in values.items() if channel not in apart}
+        transcripts, addition = self._transcripts_in(namespace), None
+        if transcripts:
+            has_deltas = bool(metadata.get("counters_since_delta_snapshot"))
+            whole: Checkpoint = {**checkpoint, "channel_values": values}
+            addition = transcripts.next(Step(context.id, place.get("checkpoint_id"), whole, new_versions, has_deltas))
         facts = {
             "namespace": namespace,
             "checkpoint": checkpoint_id,
             "parent": place.get("checkpoint_id"),
             "apart": apart,
+            **({"transcript": True} if addition and addition.is_flagged else {}),
         }
         content = [
             self._pack({**checkpoint, "channel_values": small}),
@@ -287,13 +336,15 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             messages = []
         messages.append(_message("checkpoint", content, _id(namespace, checkpoint_id), facts))
         messages.append(_message("latest", [], _id(namespace), {"checkpoint": checkpoint_id}))
-        await context.append(messages, upsert=True)
+        await append_with_transcript(context, addition.messages() if addition else [], messages)
+        if transcripts and addition:
+            transcripts.confirm(addition)
         # The input of a subgraph may have an answer that its node has just got.
         if metadata.get("source") == "loop" or (metadata.get("source") == "input" and namespace):
             await client.net.gather(report_usage(context, **report) for report in reports)
         return _config(place["thread_id"], namespace, checkpoint_id)
 
-    async def _transcript(self, log: _Log, parent: RunnableConfig, channel: str, write: Any) -> Sequence[Any]:
+    async def _whole_list(self, log: _Log, parent: RunnableConfig, channel: str, write: Any) -> Sequence[Any]:
         """The whole list of a ``TranscriptChannel``, which writes only new messages until it has loaded a list."""
         added = [entry.value for entry in write.entries]
         if write.base == 0:
@@ -320,6 +371,8 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         checkpoint = [place.get("checkpoint_ns", ""), place["checkpoint_id"]]
         context = self._context_to_write(client, place)
         reports = self._known.take(context.id, writes)
+        if transcripts := self._transcripts_in(checkpoint[0]):
+            transcripts.wrote(context.id, checkpoint[1], [(task_id, *write) for write in writes], task_path)
         parts = [
             {**self._pack(value), "channel": channel, "index": WRITES_IDX_MAP.get(channel, index)}
             for index, (channel, value) in enumerate(writes)
@@ -366,7 +419,8 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
 
     async def _get(self, client: AsyncClient, config: RunnableConfig) -> CheckpointTuple | None:
         place = config["configurable"]
-        log = _Log(self._context(client, place["thread_id"]))
+        context = self._context(client, place["thread_id"])
+        log = _Log(context)
         namespace, checkpoint_id = place.get("checkpoint_ns", ""), get_checkpoint_id(config)
         if checkpoint_id is None:
             latest = await log.find(_id(namespace))
@@ -374,7 +428,13 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
                 return None
             checkpoint_id = latest["metadata"]["checkpoint"]
         message = await log.find(_id(namespace, checkpoint_id))
-        return None if message is None else await self._load(client, log, place["thread_id"], message)
+        if message is None:
+            return None
+        saved = await self._load(client, log, place["thread_id"], message)
+        if transcripts := self._transcripts_in(namespace):
+            transcripts.loaded(context.id, saved.checkpoint, is_flagged="transcript" in message["metadata"])
+            transcripts.wrote(context.id, checkpoint_id, saved.pending_writes or (), "")
+        return saved
 
     async def _list(
         self,
@@ -445,7 +505,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             last = seq = first["seq"] + REGION - 1
             for message in await log.span(first["seq"], last):
                 seq, facts = message["seq"], message["metadata"]
-                if message["role"] != "writes" or facts["checkpoint"] != checkpoint:
+                if seq > last or message["role"] != "writes" or facts["checkpoint"] != checkpoint:
                     continue
                 for part in (await log.whole(message))["parts"]:
                     name, write = (facts["task"], part["index"]), (facts["path"], part)
@@ -480,18 +540,27 @@ class _Log:
             return await self.whole(self._by_id[message_id])
         return await find_message(self._context, message_id)
 
+    async def at(self, seq: int) -> Message:
+        return await self._context.get(seq)
+
     async def span(self, first: int, last: int) -> Sequence[Message]:
+        """If ``last`` is erased, the next message takes its place, so that a gap is not taken for the log's end."""
         seqs = range(first, min(last, self._end) + 1)
         if seqs and all(seq in self._passed for seq in seqs):
             return [self._passed[seq] for seq in seqs]
-        return [message async for message in self._context.messages(from_seq=first, to_seq=last, attachments="links")]
+        found = []
+        async for message in self._context.messages(from_seq=first, limit=last - first + 1, attachments="links"):
+            found.append(message)
+            if message["seq"] >= last:
+                break
+        return found
 
     async def backwards(self) -> AsyncIterator[Message]:
         last = 0
         with ignore("context_not_found"):
             last = self._end = (await self._context.info())["last_seq"]
         while last > 0:
-            page = await self.span(max(1, last - PAGE + 1), last)
+            page = [each for each in await self.span(max(1, last - PAGE + 1), last) if each["seq"] <= last]
             for message in reversed(page):
                 self._passed[message["seq"]] = self._by_id[message.get("id", "")] = message
             while len(self._passed) > PASSED_MAX:

@@ -19,7 +19,6 @@ import pydantic_ai
 from anthropic import AsyncAnthropic
 from google.adk.models import Gemini
 from google.genai.types import Content, Part
-from langchain_core.messages import convert_to_openai_messages
 from langchain_openai import ChatOpenAI
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, tools_condition
@@ -208,12 +207,9 @@ class RecallTest(unittest.IsolatedAsyncioTestCase):
             builder.add_node("model", lambda state: {"messages": model.invoke(state["messages"])})
             builder.add_node("tools", ToolNode(tools))
             builder.add_edge(START, "model").add_edge("tools", "model").add_conditional_edges("model", tools_condition)
-            saver = FastpacaSaver(self.client, settings={"metadata": {"user_id": user}})
+            saver = FastpacaSaver(self.client, prefix="", settings={"metadata": {"user_id": user}})
             config = {"configurable": {"thread_id": f"{user}/{name}"}}
-            state = await invoke(builder.compile(checkpointer=saver), {"messages": [("user", text)]}, config)
-            # Checkpoints have no text that the store could read.
-            start = max(index for index, message in enumerate(state["messages"]) if message.type == "human")
-            await self.chat(user, name).append(convert_to_openai_messages(state["messages"][start:]))
+            await invoke(builder.compile(checkpointer=saver), {"messages": [("user", text)]}, config)
 
         await self.check(turn)
 
