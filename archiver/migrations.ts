@@ -7,6 +7,7 @@ import type { Client } from 'pg';
 import { revokeAnonymous } from './anonymous-roles.ts';
 import { AUTHORS_SCHEMA } from './facts/authors.ts';
 import { CALL_AUTHORS } from './facts/call-authors.ts';
+import { WITHOUT_CHECKPOINTS } from './facts/checkpoint-rows.ts';
 import { NULL_COLUMNS, REFUSED_ESCAPES } from './facts/null-columns.ts';
 import { FACTS_SCHEMA } from './facts/schema.ts';
 import { LABELLED_VIEWS, SWITCH_VIEWS } from './facts/views.ts';
@@ -104,7 +105,7 @@ ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
 /** The index + 1 is the schema version. Views that SWITCH_VIEWS creates are left out; version 3 changed only those. */
-export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA, FOLDED_WORDS, `${CALL_AUTHORS};${FASTER_WORDS};${LOST_WORDS};${REFUSED_ESCAPES};${NULL_COLUMNS}`];
+export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`, IMAGES_SCHEMA, POSITIONS_SCHEMA, AUTHORS_SCHEMA, FOLDED_WORDS, `${CALL_AUTHORS};${FASTER_WORDS};${LOST_WORDS};${REFUSED_ESCAPES};${NULL_COLUMNS}`, WITHOUT_CHECKPOINTS];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 /** The schema at which a rolling upgrade begins. Its views serve until facts/backfill.ts switches them. */

@@ -3,7 +3,7 @@ import type { ContextEntry, Message } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
 import { withoutPreambles } from '../../src/messages/preambles.ts';
-import { speakerNamed } from '../../src/messages/roles.ts';
+import { isCheckpointRow, speakerNamed } from '../../src/messages/roles.ts';
 import { call, contextPath } from '../api.ts';
 import { failureText } from '../costs/bill.ts';
 import { linkTo, METADATA } from '../route.ts';
@@ -145,7 +145,7 @@ function Name({ line }: { readonly line: Line }): Html {
 }
 
 function newestOf({ preview, message_count: count }: Row): string {
-  if (isPacked(preview?.first?.parts)) return 'LangGraph thread';
+  if (preview?.last && isCheckpointRow(preview.last)) return 'LangGraph thread';
   if (preview?.last) return `${preview.last.role}: ${previewOf(preview.last.parts)}`;
   return count === 0 ? 'No messages' : '';
 }

@@ -3,7 +3,7 @@ import type { ContextInfo, Message } from 'client/types.ts';
 import { loadCompactions, type Compaction } from 'diagnostics/compactions.ts';
 import { html } from 'htm/preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { speakerNamed } from '../../src/messages/roles.ts';
+import { isCheckpointRow, speakerNamed } from '../../src/messages/roles.ts';
 import { parseLocalTime } from '../../src/base/time.ts';
 import { callsByAnswer, failuresBySeq } from './answer-calls.ts';
 import { call, client, contextPath, explain } from '../api.ts';
@@ -149,7 +149,7 @@ function Row({ cuts, marks, failures, isAll, ...props }: RowProps): Html {
     if (entry === null) return html`<p class="pending quiet">#${seq}</p>`;
     // The gateway takes back a question that got no answer.
     const isHidden = isGone(entry) && !isAll && !isSelected && failures === undefined;
-    const isElsewhere = !isSelected && isShownElsewhere(entry, log);
+    const isElsewhere = !isSelected && (isShownElsewhere(entry, log) || (!isAll && isCheckpointRow(entry.message)));
     return html`
       ${marksBefore(context, seq, marks)}
       ${isHidden && !isGone(log.entry(seq - 1)) ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}

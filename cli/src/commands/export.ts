@@ -6,6 +6,7 @@ import { open, realpath, rename, stat, truncate, type FileHandle } from 'node:fs
 import { createInterface } from 'node:readline';
 import { Option, type Command } from 'commander';
 import { messageOf } from '../../../src/base/errors.ts';
+import { isCheckpointRow } from '../../../src/messages/roles.ts';
 import type { Client, ContextEntry, ContextInfo, Message } from '../../../sdk/src/index.ts';
 import { settersIn } from '../../../sdk/src/client/errors.ts';
 import { coversAll } from '../access.ts';
@@ -23,6 +24,7 @@ import { asPerson, userOption } from '../person.ts';
 import { Progress } from '../progress.ts';
 import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note } from '../terminal.ts';
+import { lacksTranscript, noTranscript } from '../threads.ts';
 import { isLost } from '../waiting.ts';
 import { addMetadataOption } from './ls.ts';
 import { ifExists } from '../../../sdk/src/adapters/history.ts';
@@ -75,6 +77,7 @@ export function exportCommand(program: Command): void {
       const progress = new Progress('Exporting', wanted.reduce((sum, { message_count: count }) => sum + count, 0));
       let messages = 0;
       const losses: unknown[] = [];
+      let unreadable = 0;
       const readUnlessLost = (listed: Listed): Promise<Exported | null> => (user === undefined ? read(client, listed.id) : readShare(client, listed, user)).catch((error: unknown) => {
         if (ids.length === 1 || !isLost(error)) throw error;
         losses.push(error);
@@ -83,8 +86,16 @@ export function exportCommand(program: Command): void {
       });
       for await (const conversation of inOrder(wanted.filter(({ id }) => file?.written.has(id) !== true), readUnlessLost)) {
         if (conversation === null) continue;
-        messages += conversation.messages.length;
-        const line = `${lineOf(conversation, format, FORMATS[format])}\n`;
+        // An import needs the checkpoints of a thread. A person or another tool needs its transcript.
+        const isStored = format === 'fastpaca';
+        if ((!isStored || user !== undefined) && lacksTranscript(conversation.messages.filter(({ replaced_at_version }) => replaced_at_version === undefined))) {
+          unreadable++;
+          note(noTranscript(conversation.info.id));
+          if (!isStored) continue;
+        }
+        const kept = isStored ? conversation.messages : conversation.messages.filter((message) => !isCheckpointRow(message));
+        messages += kept.length;
+        const line = `${lineOf({ ...conversation, messages: kept }, format, FORMATS[format])}\n`;
         if (file !== null) await file.add(line);
         else if (!process.stdout.write(line)) await once(process.stdout, 'drain');
         progress.add(conversation.info.message_count);
@@ -92,6 +103,7 @@ export function exportCommand(program: Command): void {
       progress.clear();
       await file?.finish();
       if (losses.length > 0) throw new CliError(ExitCode.refused, `the export lacks ${counted(losses.length, 'conversation')}, and has all others. ${messageOf(losses[0])}`);
+      if (unreadable > 0) throw new CliError(ExitCode.refused, `the export ${format === 'fastpaca' ? 'has only the checkpoints of' : 'lacks'} ${counted(unreadable, 'LangGraph thread')}, and has all other conversations. Read such a thread with its graph's getState.`);
       if (file === null || output === undefined) return;
       printResult(command, { conversations: wanted.length, output }, `Saved ${counted(wanted.length, 'conversation')} to ${output}${file.written.size > 0 ? `, ${file.written.size.toLocaleString('en')} of them before the interruption` : ` with ${counted(messages, 'message')}`}.`);
     });

@@ -1,6 +1,7 @@
 /** `fastpaca ls`: finds conversations. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import type { ContextEntry } from '../../../sdk/src/index.ts';
+import { isCheckpointRow } from '../../../src/messages/roles.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { firstContexts } from '../listing.ts';
@@ -83,7 +84,7 @@ export function ls(program: Command): void {
           { title: 'MESSAGES', cell: ({ message_count: count }) => count.toLocaleString('en'), align: 'right' },
           { title: 'TOKENS', cell: ({ used_tokens: tokens }) => tokens.toLocaleString('en'), align: 'right' },
           { title: order === 'last_message_at' ? 'WRITTEN' : 'CHANGED', cell: (entry) => ago(entry.last_message_at ?? entry.updated_at) },
-          { title: 'LAST MESSAGE', cell: ({ last_message: last }) => (last == null ? '' : lineOf(new Transcript().add(last))), isText: true },
+          { title: 'LAST MESSAGE', cell: ({ last_message: last }) => (last == null ? '' : isCheckpointRow(last) ? 'LangGraph thread' : lineOf(new Transcript().add(last))), isText: true },
         ],
         shown,
       ),

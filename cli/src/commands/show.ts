@@ -1,8 +1,10 @@
 /** `fastpaca show`: a conversation as people read it. */
 import type { Command } from 'commander';
-import type { ContextInfo } from '../../../sdk/src/index.ts';
+import type { ContextInfo, Message } from '../../../sdk/src/index.ts';
+import { isCheckpointRow } from '../../../src/messages/roles.ts';
 import { connect, isJson } from '../connection.ts';
-import { counted, oneLine, print, printJson, style } from '../terminal.ts';
+import { lacksTranscript, noTranscript } from '../threads.ts';
+import { counted, note, oneLine, print, printJson, style } from '../terminal.ts';
 import type { Turn } from '../transcript.ts';
 import { wholeNumber } from './ls.ts';
 
@@ -18,15 +20,17 @@ export function show(program: Command): void {
       const context = (await connect(command)).context(id);
       const range = { from_seq: from, attachments: 'links' } as const;
       if (isJson(command)) {
-        for await (const message of context.messages(range)) printJson(message);
+        for await (const message of context.messages(range)) if (!isCheckpointRow(message)) printJson(message);
         return;
       }
       const info = await context.info();
       const { renderTurns, Transcript } = await import('../transcript.ts');
       const transcript = new Transcript();
-      const turns: Turn[] = [];
-      for await (const message of context.messages(range)) turns.push(transcript.add(message));
-      print([heading(info), renderTurns(turns, { full, isPartial: from > 1, hasVersions: true, hasAuthors: hasOtherAuthors(info, turns) })].filter((text) => text !== '').join('\n\n'));
+      const messages: Message[] = await Array.fromAsync(context.messages(range));
+      const turns = messages.filter((message) => !isCheckpointRow(message)).map((message) => transcript.add(message));
+      if (from <= 1 && lacksTranscript(messages)) note(noTranscript(id));
+      const message_count = info.message_count - (messages.length - turns.length);
+      print([heading({ ...info, message_count }), renderTurns(turns, { full, isPartial: from > 1, hasVersions: true, hasAuthors: hasOtherAuthors(info, turns) })].filter((text) => text !== '').join('\n\n'));
     });
 }
 

@@ -1,7 +1,9 @@
 /** `fastpaca tail`: the newest messages, and with -f those that follow. */
 import type { Command } from 'commander';
+import { isCheckpointRow } from '../../../src/messages/roles.ts';
 import { connect, isJson } from '../connection.ts';
 import { print, printJson } from '../terminal.ts';
+import { newestMessages } from '../threads.ts';
 import { wholeNumber } from './ls.ts';
 
 export function tail(program: Command): void {
@@ -15,7 +17,7 @@ export function tail(program: Command): void {
     .action(async (id: string, { follow, limit }: { readonly follow?: true; readonly limit: number }) => {
       const context = (await connect(command)).context(id);
       const { version } = await context.info();
-      const messages = limit === 0 ? [] : await context.getTail({ limit, attachments: 'links' });
+      const messages = await newestMessages(context, limit);
       const [{ renderTurns, Transcript }, { LiveView }] = await Promise.all([import('../transcript.ts'), import('../live-view.ts')]);
       const transcript = new Transcript();
       if (isJson(command)) messages.forEach(printJson);
@@ -30,6 +32,7 @@ export function tail(program: Command): void {
       for await (const frame of context.stream({ cursor: version, drafts: true })) {
         // Came between the two calls above.
         if (frame.type === 'message' && frame.seq <= lastSeq) continue;
+        if ((frame.type === 'message' || frame.type === 'message_replaced') && isCheckpointRow(frame.message)) continue;
         if (isJson(command)) printJson(frame);
         else viewer.show(frame);
       }
