@@ -182,7 +182,7 @@ test('a salvage keeps authors, and a repair repeats an erasure in a room that is
   const noTriggers = 'SET LOCAL session_replication_role = replica';
   await inLostRoom((table) => `${noTriggers}; INSERT INTO ${table} TABLE former.${table}`);
   await postgres.query(`DELETE FROM fastpaca_images WHERE context_id IN ('salvaged', 'lost')`);
-  assert.deepEqual((await tablesWith(CYD)).toSorted(), ['contexts', 'messages']);
+  assert.deepEqual(await tablesWith(CYD), ['messages']);
 
   await postgres.query('UPDATE fastpaca_archive SET loss_accepted_at = now()');
   const done = 'SELECT FROM fastpaca_repairs NATURAL JOIN fastpaca_archive HAVING count(*) = 256';

@@ -46,6 +46,16 @@ for (const [name, write] of Object.entries(WRITES)) {
   });
 }
 
+test('a user who signs in during a chat keeps it until somebody else writes', async () => {
+  for (const other of ['ada', '']) {
+    const room = await openRoom();
+    for (const person of ['', 'bob', 'bob']) await room.ask(person, ['Q1']);
+    assert.equal(await isListed(room, 'metadata.user_id=bob'), true);
+    await room.post(other, 'Q2');
+    assert.equal(await isListed(room, 'metadata.user_id=bob'), false);
+  }
+});
+
 test('a user_id that the program wrote stays', async () => {
   const room = await begunByBob({ user_id: 'bob' });
   await room.ask('ada', ['Q2']);

@@ -6,9 +6,10 @@ import { encodeUtf8, textOf } from '../../../base/codec.ts';
 import { mergePatch } from '../../../base/json.ts';
 import { isCold } from '../../records/archive/cold.ts';
 import { isVisible } from '../../records/context-record.ts';
-import { isShared, namesIn, USER_FIELD } from '../../records/people/ownership.ts';
+import { isShared, namesIn, USER_FIELD, type Ownership } from '../../records/people/ownership.ts';
+import { kindOfRow } from '../../records/turns/message-kinds.ts';
 import type { Transaction } from '../transaction.ts';
-import { storeOwnership } from './change.ts';
+import { addedRows, storeOwnership } from './change.ts';
 
 /** A `user_id` that a program has written makes its user the owner, so it is never removed here. */
 export function dropAddedUser(tx: Transaction): void {
@@ -18,12 +19,24 @@ export function dropAddedUser(tx: Transaction): void {
   const { ownership } = tx.target().config;
   if (ownership === undefined || !isShared(ownership)) return;
   const { updatedAt } = header;
-  if (!removeUserId(tx, (user) => user !== '')) return;
+  if (!removeUserId(tx, (user) => user !== '' && !mayHaveSignedIn(tx, ownership, user))) return;
   storeOwnership(tx, tx.target().config, { ...ownership, hadUser: true });
   // An import sets the time of its context.
   tx.storeHeader({ ...tx.target().header, updatedAt });
   tx.requireMerge();
   tx.mergeWrites();
+}
+
+/**
+ * A chat that began before its user signed in counts as shared, because its first questions have no
+ * author. It keeps her `user_id` until somebody else writes.
+ */
+function mayHaveSignedIn(tx: Transaction, { asker }: Ownership, user: string): boolean {
+  if (asker !== undefined || !['', user].includes(tx.command.origin?.person ?? '')) return false;
+  const rows = addedRows({ writes: tx.writes, headerBefore: tx.stored.header(tx.context) });
+  return rows.every((row) =>
+    row.author === '' ? !['question', 'post'].includes(kindOfRow(row)) : row.author === user,
+  );
 }
 
 /** Returns whether the metadata had such a `user_id`, and has lost it. */

@@ -63,7 +63,10 @@ export function isAuthored(write: Write): boolean {
 }
 
 /** The messages that the command has added to the end of the log. */
-export function addedRows({ writes, headerBefore }: Change): MessageRow[] {
+export function addedRows({
+  writes,
+  headerBefore,
+}: Pick<Change, 'writes' | 'headerBefore'>): MessageRow[] {
   const lastSeq = headerBefore?.lastSeq ?? 0;
   return writes.flatMap(({ table, key, value }) => {
     const isAdded = table === 'message' && Number(key) > lastSeq;
