@@ -125,14 +125,17 @@ test('erase tells whole from part beforehand, and what it may have missed afterw
 });
 
 test("erase passes on the node's warning", async (t) => {
+  let key = '';
   const through = await serve(t, async ({ method, url: path }, response) => {
     if (method === 'DELETE')
       return void response.writeHead(204, { 'fastpaca-warning': 'Old.' }).end();
-    const answer = await fetch(`${url}${path}`, { headers: { authorization: 'Bearer acme' } });
+    const answer = await fetch(`${url}${path}`, { headers: { authorization: `Bearer ${key}` } });
     response.writeHead(answer.status, { 'content-type': 'application/json' });
     response.end(await answer.text());
   });
-  for (const line of ['erase --user eve', 'erase-tenant acme']) {
+  const lines = { acme: 'erase --user eve', owner: 'erase-tenant globex' };
+  for (const [itsKey, line] of Object.entries(lines)) {
+    key = itsKey;
     const ended = await run([...line.split(' '), '-y', '--url', through]);
     assert.equal(ended.code, 1, ended.err);
     assert.match(ended.out, /may be incomplete:\n- Old\.\n$/);

@@ -19,7 +19,7 @@ import { markersIn, PLAIN_ANSWER, PLAIN_QUESTION } from './erase-in-rooms/layout
 import { NOBODY } from './erase-in-rooms/oracle.ts';
 import * as steps from './erase-in-rooms/steps.ts';
 import { Story, type Site } from './erase-in-rooms/story.ts';
-import { tablesOf } from './erase-person/traces.ts';
+import { filesOf, tablesOf } from './erase-person/traces.ts';
 
 interface Profile {
   readonly name: string;
@@ -226,3 +226,46 @@ for (let seed = SEED; seed < SEED + ROUNDS; seed++) {
     assert.notDeepEqual(resident, [], 'the search finds the id of a person who is not erased');
   });
 }
+
+test('her vote and her very long edit leave the trimmed messages of a deleted room', async () => {
+  const contexts = `${archived.cluster.node(0).url}/v1/contexts`;
+  const send = async (request: string, body?: object, person = '') => {
+    const [method, path = ''] = request.split(' ');
+    const headers = person === '' ? {} : { 'fastpaca-user': person };
+    const answer = await call(`${contexts}/deleted-room${path}`, method, body, headers);
+    assert.ok(answer.status < 300, `${request}: ${answer.text}`);
+    return answer;
+  };
+  const said = (content: string) => ({ message: { role: 'user', content, token_count: 5 } });
+  const placesWithHerWords = async () => {
+    const traces = [...(await filesOf(archived.cluster)), ...(await tablesOf(archived.postgres))];
+    return traces.filter(([, text]) => /vera-(voted|edited)/.test(text)).map(([place]) => place);
+  };
+  await send('PUT', { policy: { strategy: 'last_n', config: { limit: 2 } } });
+  for (const words of ['Noon?', 'Where?']) await send('POST /messages', said(words), 'bob');
+  await send('PATCH /messages/1/metadata', { metadata: { note: 'vera-voted' } }, 'vera');
+  await send('PUT /messages/2', said('vera-edited '.repeat(100_000)), 'vera');
+  await until(
+    'the trim',
+    async () => {
+      await send('POST /messages', said('Hello'), 'cy');
+      return Number((await send('GET')).json['trimmed_seq']) >= 2;
+    },
+    WAIT_MS,
+  );
+  await send('DELETE');
+  assert.notDeepEqual(await placesWithHerWords(), []);
+
+  await until(
+    'the erasure',
+    async () => {
+      const { status, headers, text } = await call(`${contexts}?purge=true&user=vera`, 'DELETE');
+      assert.ok(status < 300 && !headers.has('fastpaca-warning'), text);
+      return status === 204;
+    },
+    WAIT_MS,
+  );
+  assert.deepEqual(await placesWithHerWords(), []);
+  assert.match((await send('GET /messages?to_seq=2')).text, /Noon\?.*Where\?/);
+  assert.equal((await send('GET')).json['status'], 'tombstoned');
+});

@@ -27,11 +27,11 @@ const DEPTH_MAX = 8;
 /** Deeper values are compared as they are spelt, because sorting their keys is recursive. */
 const SORTED_DEPTH_MAX = 64;
 /**
- * The most metadata that is split into values: of one message, and of all messages in one command.
- * Beyond it, a contributor is stored without positions, and her erasure reports leftovers.
+ * The most metadata of messages that one command splits into values, counting the longer text of
+ * each change. Beyond it, contributors are stored without positions, and their erasures report
+ * leftovers.
  */
 const SPLIT_BYTES_MAX = 64 * 1024;
-const COMMAND_BYTES_MAX = 512 * 1024;
 /** Fields by which the store files a context. They are nobody's words, and count as no value. */
 const FILING_FIELDS: ReadonlySet<unknown> = new Set([
   USER_FIELD,
@@ -222,7 +222,7 @@ interface MessageWrite {
 
 /** Follows the contributions through one command's edits and copies of messages. */
 export class ContributionTracker {
-  #bytesLeft = COMMAND_BYTES_MAX;
+  #bytesLeft = SPLIT_BYTES_MAX;
 
   /** The contributions to the message that replaces or repeats `row`. */
   after(
@@ -238,9 +238,8 @@ export class ContributionTracker {
   #contributors(before: Metadata, write: Rewrite): Contributors {
     const { metadataText, contributors = [] } = before;
     if (isUnaffected(before, write)) return contributors;
-    const sizes = [metadataText.length, write.metadataText.length];
-    const bytes = metadataText.length + write.metadataText.length;
-    if (Math.max(...sizes) <= SPLIT_BYTES_MAX && bytes <= this.#bytesLeft) {
+    const bytes = Math.max(metadataText.length, write.metadataText.length);
+    if (bytes <= this.#bytesLeft) {
       this.#bytesLeft -= bytes;
       return contributorsAfter(before, write, 'message');
     }
