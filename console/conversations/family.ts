@@ -28,7 +28,9 @@ interface Props {
 export function FamilyBar({ root, listed }: Props): Html {
   const [isAsked, ask] = useState(false);
   const cost = costOfAll(listed);
-  const run = () => eraseFamily(listed[0]?.id ?? root).then(() => go(linkTo(['conversations'])));
+  // Any member leads to the family, and the store may have forgotten the id of an erased root.
+  const member = listed.some(({ id }) => id === root) ? root : (listed[0]?.id ?? root);
+  const run = () => eraseFamily(member).then(() => go(linkTo(['conversations'])));
   const question = html`<${Confirm} title="Erase this family?" action="Erase" close=${() => ask(false)} run=${run}>
     <p>
       This erases <code>${root}</code> and every conversation that was derived from it, also those
@@ -42,7 +44,6 @@ export function FamilyBar({ root, listed }: Props): Html {
     ${isAsked ? question : null}`;
 }
 
-/** Any member leads to the family, and the store may have forgotten the id of an erased root. */
 async function eraseFamily(member: string): Promise<void> {
   const erase = () => client.value.deleteContext(member, { purge: true, family: true });
   while ((await erase()).status !== 'done')

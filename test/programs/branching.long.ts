@@ -36,8 +36,8 @@ const PROGRAMS = [
     name: 'DSPy',
     app: 'tickets',
     answerOf: (n: number) => `<plan>\n${sentenceOf(n)}\n</plan>\n\n<team>\nbilling\n</team>`,
-    // Four examples and twenty tickets, of which three stay with an example.
-    families: 21,
+    // Four examples and twenty tickets, of which one goes on from an example.
+    families: 23,
   },
   // The guardrail's first request has no answer that would link it to the chat.
   { name: "the Agents SDK's guardrail", app: 'guardrail', answerOf: sentenceOf, families: 2 },

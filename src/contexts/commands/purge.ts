@@ -9,7 +9,7 @@ import { decodeConfig, newHeader } from '../records/context-record.ts';
 import { hasRule } from '../records/format-rules.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedWrite } from '../records/erasures.ts';
-import { membershipOf, rootIn } from '../records/family.ts';
+import { membershipOf, rootIn } from '../records/people/family.ts';
 import { appLedgerOf } from '../records/calls/ledger.ts';
 import { indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { authorRowRemoval } from '../records/people/authors.ts';

@@ -227,7 +227,7 @@ const OPTIONAL_FIELDS = {
   salvagedVersion: [20, UINT],
   /** Of a purged context: the first of its family, so that the family can still be erased. Needs POSITION_FORMAT. */
   root: [21, STRING],
-  /** Of a purged context: see family.ts. Needs CHOICE_FORMAT. */
+  /** Of a purged context: see people/family.ts. Needs CHOICE_FORMAT. */
   ownerHash: [37, UINT],
   /** The Raft index of the last change (commands/consequences/feed-events.ts). Needs POSITION_FORMAT. */
   changeIndex: [22, UINT],

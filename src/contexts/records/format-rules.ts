@@ -171,7 +171,7 @@ const FIRST_FORMAT = {
   boundedReports: CHOICE_FORMAT,
   /** Rows store who has edited, voted or set metadata, for her erasure (people/contributions.ts). */
   contributions: CHOICE_FORMAT,
-  /** A purged header keeps a hash of its owner (family.ts), and `erase_copied` and `mark` exist. */
+  /** A purged header keeps a hash of its owner (people/family.ts), and `erase_copied` and `mark` exist. */
   familyOwners: CHOICE_FORMAT,
   /** Fences and the fingerprints of a purge cover fields that the index lacks (metadata-index.ts). */
   erasureByAllFields: CHOICE_FORMAT,

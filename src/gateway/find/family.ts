@@ -1,5 +1,5 @@
 /**
- * Families of contexts (src/contexts/records/family.ts): how a copy joins one, and when a request
+ * Families of contexts (src/contexts/records/people/family.ts): how a copy joins one, and when a request
  * that matches a conversation is another chat.
  */
 import { repeatIfUnknown } from '../../base/repeat-write.ts';

@@ -210,7 +210,9 @@ export class AppSearch {
       // A later answer, which the conversation had before a rewind, is shared too.
       const isKnownBranch = match.anchors.some(({ seq }) => seq > found.anchor.seq);
       if (!isKnownBranch && (await this.#mayBeStranger(found)))
-        return yield this.#newConversation(this.#messagesFor(null));
+        return yield this.#newConversation(
+          withTranscripts(found.log.messages, this.#messagesFor(null)),
+        );
       this.#family = familyOf(found);
       const request = this.#requestIn(found);
       const drafts = await found.conversation.openDrafts();

@@ -12,7 +12,7 @@ import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { FILTERS_MAX } from '../../base/constants.ts';
 import { listedPrefix } from '../hooks/rights.ts';
 import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
-import { callerOf, FAMILY } from './family-erasures.ts';
+import { callerOf, FAMILY } from '../family-erasures.ts';
 import { erasureWarning } from './erasure-warning.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, listOf, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, SHARE, WRITE_ERRORS } from './schemas.ts';

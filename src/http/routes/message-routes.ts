@@ -4,7 +4,7 @@ import { ID_BYTES_MAX, MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseMessagePatch, PATCH_BODY, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines } from '../hooks/rights.ts';
-import { callerOf, FAMILY } from './family-erasures.ts';
+import { callerOf, FAMILY } from '../family-erasures.ts';
 import { LineExports } from './line-exports.ts';
 import { requesterOf, RETRY_AGE, retryAgeOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';

@@ -20,8 +20,10 @@ rule('the model gets the history, and each message is stored once', async (chat)
   await chat.ask([FIRST], 'A1');
   await chat.ask([FIRST, 'A1', 'Q2'], 'A2');
   assert.deepEqual(model.seen[1]?.body[chat.way.member], chat.messagesOf([FIRST, 'A1', 'Q2']));
-  await chat.ask([FIRST, 'A1', 'edited'], 'A3');
-  assert.deepEqual(await chat.stored(), [[FIRST, 'A1', 'edited', 'A3']]);
+  const history = [FIRST, 'A1', 'Q2', 'A2'];
+  await chat.ask([...history, 'Q3'], 'A3');
+  await chat.ask([...history, 'edited'], 'B3');
+  assert.deepEqual(await chat.stored(), [[...history, 'edited', 'B3']]);
 });
 
 rule('a refused question is taken back', async (chat) => {

@@ -2,13 +2,13 @@
  * A context's place in a family. A family holds one chat: its first context, the root, and the
  * copies that the gateway has made of it. A copy names the root in its metadata.
  */
-import { textOf } from '../../base/codec.ts';
-import { asObject, parseOr } from '../../base/json.ts';
-import type { ContextHeader } from './context-record.ts';
-import { COPY_FIELD } from './copied-messages.ts';
-import { hashOf } from './metadata-index.ts';
-import { APP_FIELD, isShared, ownershipOf, type Labels } from './people/ownership.ts';
-import { plainId } from './tenants.ts';
+import { textOf } from '../../../base/codec.ts';
+import { asObject, parseOr } from '../../../base/json.ts';
+import type { ContextHeader } from '../context-record.ts';
+import { COPY_FIELD } from '../copied-messages.ts';
+import { hashOf } from '../metadata-index.ts';
+import { APP_FIELD, isShared, ownershipOf, type Labels } from './ownership.ts';
+import { plainId } from '../tenants.ts';
 
 /** Metadata that names the first context of a gateway's chat. */
 export const ROOT_FIELD = 'root_context';

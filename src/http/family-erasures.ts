@@ -1,8 +1,8 @@
 /** The parameter `family` of the calls that erase by id, and the caller's reach in that family. */
 import type { FastifyRequest } from 'fastify';
-import { coversContext } from '../../base/rights.ts';
-import { forbidden } from '../hooks/rights.ts';
-import type { ApiRouteDeps } from '../operation.ts';
+import { coversContext } from '../base/rights.ts';
+import { forbidden } from './hooks/rights.ts';
+import type { ApiRouteDeps } from './operation.ts';
 
 export const FAMILY = {
   family: {
