@@ -160,7 +160,7 @@ class TranscriptTest(unittest.TestCase):
         self.assertEqual(
             [(row["role"], row["parts"]) for row in self.messages("t")],
             [
-                ("user", [text("Look"), image | {"base64": "iVBORw=="}]),
+                ("user", [text("Look"), {"type": "image", "data": "iVBORw==", "mime_type": "image/png"}]),
                 ("assistant", [text(""), {"type": "tool_call", "id": "c", "name": "f", "args": {"x": "NaN"}}]),
                 ("tool", [text("no") | {"tool_call_id": "c", "status": "error"}]),
                 ("assistant", [text("pair")]),

@@ -10,13 +10,14 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple
 
-from langchain_core.messages import BaseMessage
+from langchain_core.messages import AIMessage, BaseMessage, HumanMessage
 
 ROLES = {"human": "user", "user": "user", "generic": "user", "chat": "user", "ai": "assistant"}
 ROLES |= {"assistant": "assistant", "system": "system", "developer": "system", "tool": "tool", "function": "tool"}
 INTERNAL_CHANNEL = re.compile(r"__(?!root__|previous__)")
 """LangGraph's own channels, but for the state of a ``MessageGraph`` or an ``entrypoint``."""
-PLAIN_ID = re.compile(r"[!-~]{1,200}")
+COMMON_ROLES: Mapping[type, str] = {HumanMessage: "user", AIMessage: "assistant"}
+ID_CHARS_MAX = 200
 
 
 class StateMessage(NamedTuple):
@@ -75,6 +76,10 @@ def new_message(name: str, message: StateMessage) -> dict[str, Any]:
 
 def _snapshot(item: Any) -> StateMessage | None:
     """None for anything but a message of LangChain, or a dictionary or pair that stands for one."""
+    # Each step compares the whole list, which is mostly plain text.
+    role = COMMON_ROLES.get(type(item))
+    if role and type(item.content) is str and not item.name and not vars(item).get("tool_calls"):
+        return StateMessage(_usable_id(item.id), role, item.content, "")
     if isinstance(item, dict):
         fields = item
     elif isinstance(item, BaseMessage):
@@ -113,13 +118,16 @@ def _call(call: Mapping[str, Any]) -> dict[str, Any]:
 def _typed(part: Any) -> dict[str, Any]:
     if not isinstance(part, dict):
         return {"type": "text", "text": str(part)}
-    return {"type": "text" if "text" in part else "data", **part}
+    # Only Python's blocks call a file's content ``base64``.
+    fields = {"data" if name == "base64" else name: value for name, value in part.items()}
+    return {"type": "text" if "text" in part else "data", **fields}
 
 
 def _usable_id(given: object) -> str | None:
     if not given or not isinstance(given, str):
         return None
-    return given if PLAIN_ID.fullmatch(given) else _sha(json.dumps(given))
+    is_plain = len(given) <= ID_CHARS_MAX and given.isascii() and given.isprintable() and " " not in given
+    return given if is_plain else _sha(json.dumps(given))
 
 
 def _json_value(value: object) -> str:

@@ -215,8 +215,10 @@ def _listed(value: Any) -> Listed:
     counts: dict[str, int] = {}
     for message in messages_in_value(value):
         name = message.name()
-        counts[name] = counts.get(name, 0) + 1
-        found[_numbered(name, counts[name])] = message
+        if name in found:
+            counts[name] = counts.get(name, 1) + 1
+            name = _numbered(name, counts[name])
+        found[name] = message
     return found
 
 
