@@ -169,7 +169,7 @@ export class DiskSpace {
    */
   get canBeRelieved(): boolean {
     const { dataBytes, freeBytes, totalBytes } = this;
-    if (dataBytes >= totalBytes / 16) return true;
+    if (dataBytes >= totalBytes / 32) return true;
     return dataBytes >= freeBytes / 4 && dataBytes + freeBytes > this.options.freeSoftBytes;
   }
 
