@@ -126,7 +126,7 @@ test('a conversation that was restored alone is left as it is, and its chat goes
   await fastpaca('backup monday', { FASTPACA_URL: node.url });
   saved = structuredClone(chats);
   await erase(node, chat);
-  await fastpaca(`restore monday --context ${id}`, { FASTPACA_URL: node.url });
+  await fastpaca(`restore monday --user ${chat.user} --yes`, { FASTPACA_URL: node.url });
   await ask(node, chat);
   await ask(cluster.node(1), chat);
   const others = (await contextsOf(node, chat)).filter((other) => other !== id);

@@ -5,7 +5,7 @@ import { eraseOffline } from '../../src/admin/offline-erasure.ts';
 import { personDigest } from '../../src/catalog/index.ts';
 import { ERASURES_MAX, pastErasures, RESTORED_TABLES } from '../../src/contexts/index.ts';
 import type { StoredRow, Table } from '../../src/contexts/index.ts';
-import { fresh, named, START, type Store } from '../contexts/models/people.ts';
+import { edit, fresh, named, START, type Store } from '../contexts/models/people.ts';
 import { message, text } from '../support/contexts-fixture.ts';
 
 const asks = (words: string) => message('user', [text(words)]);
@@ -40,6 +40,12 @@ function roomOf(...people: string[]): Store {
 test('a room loses the questions, answers and ids of its erased people, and no others', async () => {
   const room = roomOf('ada', 'bob', 'eve', 'ada');
   assert.deepEqual(await remainsOf(room, 'ada', 'eve'), ['BOB-A', 'BOB-Q', 'bob']);
+});
+
+test("her edit of another's message goes, and his words stay", async () => {
+  const room = roomOf('ada', 'bob');
+  assert.equal(room.send('ada', edit('ada', 3)), 'ok');
+  assert.deepEqual(await remainsOf(room, 'ada'), ['BOB-A', 'BOB-Q', 'bob']);
 });
 
 test('a deleted room loses them too', async () => {

@@ -60,6 +60,8 @@ BODIES = {
     "recordBackup": {"state": "finished"},
     "reportUsage": {"version": 2, "input_tokens": 100},
     "restoreContext": {"id": "saved", "source": "a", "run": 1, "first": True, "rows": []},
+    "restoreFindErasures": {"digests": ["A" * 22]},
+    "restoreUndoErasure": {"digest": "A" * 22, "up_to_ms": 0, "kept": []},
     "summarise": {},
     "transferGroup": {"to": "node-1"},
     "updateConversation": {"metadata": {}},
