@@ -8,7 +8,7 @@ import type { Site } from './site.ts';
 
 /** A silent node is left after this time. It may still apply the request, much later. */
 const HEDGE_MS = 1500;
-/** The last call of a person's erasure writes to every group. Repeated sooner, it never gets to end. */
+/** An erasure of a person or a family writes to every group. Repeated sooner, it never gets to end. */
 const ERASURE_HEDGE_MS = 15_000;
 
 /** A node answers 408 if it froze for 10 s between accepting a connection and reading it. */
@@ -23,6 +23,8 @@ export class Client {
   readonly dice: Dice;
   /** Attempts to write that may have been applied without an answer that says so. */
   doubts = 0;
+  /** The user in whose name it writes. */
+  person: string | null = null;
   #settledDoubts = 0;
   #underWay = 0;
 
@@ -41,7 +43,11 @@ export class Client {
 
   /** One attempt. Without a final answer, it returns whether the request may have arrived. */
   async ask(node: NodeProcess, [method, path, body, key]: Request): Promise<Answer | boolean> {
-    const headers = { 'fastpaca-tenant': this.tenant, ...(key && { 'idempotency-key': key }) };
+    const headers = {
+      'fastpaca-tenant': this.tenant,
+      ...(this.person && { 'fastpaca-user': this.person }),
+      ...(key && { 'idempotency-key': key }),
+    };
     const what = `${method} ${path} of ${this.tenant} at ${node.name}`;
     const since = performance.now();
     const asked = this.journal.track(what, call(node.url + path, method, body, headers));
@@ -60,7 +66,7 @@ export class Client {
   async send(request: Request, ...statuses: number[]): Promise<Answer> {
     const [[method, path], began, { cluster }] = [request, performance.now(), this.site];
     const what = `${method} ${path} of ${this.tenant}`;
-    const hedgeMs = what.startsWith('DELETE /v1/contexts?') ? ERASURE_HEDGE_MS : HEDGE_MS;
+    const hedgeMs = /[?&](purge|erase)=true/.test(path) ? ERASURE_HEDGE_MS : HEDGE_MS;
     for (let i = this.dice.between(0, cluster.nodes.length - 1); ; i++) {
       const attempt = this.ask(cluster.node(i % cluster.nodes.length), request);
       this.#underWay++;
@@ -75,6 +81,15 @@ export class Client {
       assert.ok(performance.now() - began < PATIENCE_MS, `no final answer to ${what}`);
       await this.journal.sleep(100);
     }
+  }
+
+  /** Repeats an erasure until it is complete. */
+  erase(path: string): Promise<void> {
+    return this.journal.until(`DELETE ${path} of ${this.tenant} to be complete`, async () => {
+      const { status } = await this.send(['DELETE', path], 202, 204);
+      if (status === 202) await this.journal.sleep(500);
+      return status === 204;
+    });
   }
 
   /**

@@ -14,6 +14,7 @@ const OPERATIONS = [
   ...(['rewind', 'fork', 'compact', 'draft', 'delete and undelete', 'late retry'] as const),
   ...(['retry after an erasure', 'erase a message', 'rewind with erase', 'keep_id'] as const),
   ...(['purge', 'erase a user', 'backup and restore', 'erasure arrives after a restore'] as const),
+  ...(['erasure during a restore', 'restore leaves out a person'] as const),
   ...(['summary', 'slow summary', 'upstream away', 'piece too long'] as const),
   ...(['erase a recalled message', 'cold conversation returns'] as const),
   ...(['erasure in a cold conversation', 'purge of a cold conversation'] as const),
@@ -28,6 +29,7 @@ const GATEWAY_OPERATIONS = [
   ...(['message erased in a call', 'rewind in a call', 'purge in a call'] as const),
   ...(['model refuses', 'model breaks off', 'model is too slow'] as const),
   ...(['attempt repeated', 'retry by the program', 'answer dropped', 'answer replayed'] as const),
+  ...(['message erased in a family', 'family purged'] as const),
   ...(['answer before a node woke', 'lost call'] as const),
   ...(['turn in an application', 'regeneration in an application', 'side request'] as const),
   ...([

@@ -16,14 +16,17 @@ import {
   checkSummary,
   readsOf,
 } from './checks.ts';
+import { Client } from './client.ts';
 import { checkDeletedRows } from './deleted-rows.ts';
 import { awaitVectors, checkVectors } from './embeddings.ts';
+import { restoreBesideErasures } from './erasures/restores.ts';
 import { faultsFor, injectFaults, type Fault } from './faults.ts';
 import { FeedReader } from './feed-reader.ts';
 import { changeEveryWay } from './feed-workload.ts';
 import { AppProgram } from './gateway/app-program.ts';
 import { serveUsers } from './gateway/app-workload.ts';
 import { converse, STYLES } from './gateway/chat-workload.ts';
+import { eraseFamilies } from './erasures/families.ts';
 import { Program } from './gateway/program.ts';
 import { PATIENCE_MS, type Event } from './journal.ts';
 import { LOST_TIME_STEPS, writeInLostTime } from './lost-time.ts';
@@ -163,6 +166,8 @@ async function run(site: Site, { seed, minutes, faults, awaits }: Round): Promis
   await Promise.all([
     ...actions,
     ...feeds.map((feed) => followFeed(feed, everybody, () => isOver)),
+    eraseFamilies(new AppProgram(site, 'families', newDice()), () => isOver),
+    restoreBesideErasures(new Client(site, 'restores', newDice()), () => isOver),
   ]);
 
   for (const writer of everybody) await compareAtEnd(writer);

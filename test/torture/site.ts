@@ -2,6 +2,7 @@
  * Real servers, PgBouncer and Postgres, with a relay on every connection of a node, and disks that
  * can lose power.
  */
+import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import { Dice } from '../providers/simulation/dice.ts';
 import { buildFaultyDisk } from '../support/machine/faulty-disk.ts';
 import { pgvectorBin } from '../support/model/embeddings.ts';
@@ -33,6 +34,15 @@ export type Site = Awaited<ReturnType<typeof createSite>>;
 
 export async function viewOf({ url }: NodeProcess): Promise<Record<string, unknown>> {
   return (await call(`${url}/v1/cluster`).catch(() => null))?.json ?? {};
+}
+
+/** Waits until all nodes use the command format of this version. */
+export function awaitUpgrade({ nodes, journal }: Site): Promise<void> {
+  const isUpgraded = async (): Promise<boolean> => {
+    const views = await Promise.all(nodes.map(viewOf));
+    return views.every(({ formats }) => Object(formats).command === COMMAND_FORMAT);
+  };
+  return journal.until('all nodes to use the command format of this version', isUpgraded);
 }
 
 /** Starts Postgres and the upstream, but no node. */

@@ -11,6 +11,7 @@ import {
   checkRead,
   checkSummary,
 } from './checks.ts';
+import type { Client } from './client.ts';
 import { becomesCold, editWhileCooling, eraseInCold, eraseWhileCooling } from './cold.ts';
 import type { Change } from './feed-reader.ts';
 import type { Event } from './journal.ts';
@@ -65,7 +66,7 @@ async function forkAgain(writer: Writer, chat: Conversation): Promise<void> {
 }
 
 /** Runs the command line until it succeeds. A restore may have done so in an earlier run. */
-async function command(writer: Writer, ...args: string[]): Promise<void> {
+export async function command(writer: Client, ...args: string[]): Promise<void> {
   const { site, journal, dice } = writer;
   await journal.until(`fastpaca ${args.join(' ')}`, async () => {
     const options = { cwd: site.cluster.dir, env: { FASTPACA_URL: dice.pick(site.nodes).url } };

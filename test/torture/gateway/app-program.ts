@@ -38,7 +38,7 @@ export class AppProgram extends Program {
   /** Erases a message of the chat wherever it is current. */
   async eraseEverywhere(chat: Chat, index: number): Promise<void> {
     const { content } = chat.messages[index] ?? assert.fail();
-    await this.#awaitCalls([chat]);
+    await this.awaitCalls([chat]);
     for (const { path, log } of await this.#contextsOf(chat)) {
       for (const { seq } of log.filter((message) => message.content === content)) {
         await this.send(['DELETE', `${path}/messages/${seq}?erase=true`], 200, 202);
@@ -50,15 +50,10 @@ export class AppProgram extends Program {
 
   /** Audits the chats of one user, and erases that user. */
   async retireUser(user: string, chats: readonly Chat[]): Promise<void> {
-    await this.#awaitCalls(chats);
+    await this.awaitCalls(chats);
     const turns = chats.flatMap((chat) => chat.turns);
     this.#erasedTokens.least += await this.#audit(user, turns);
-    const path = `/v1/contexts?metadata.user_id=${user}&purge=true`;
-    await this.journal.until(`the erasure of ${user}`, async () => {
-      const { status } = await this.send(['DELETE', path], 202, 204);
-      if (status === 202) await this.journal.sleep(500);
-      return status === 204;
-    });
+    await this.erase(`/v1/contexts?metadata.user_id=${user}&purge=true`);
     for (const chat of chats) for (const marker of chat.markers) marker.release(chat, true);
     this.journal.count('user of an application erased');
     await this.#checkErasedCosts(turns);
@@ -76,7 +71,7 @@ export class AppProgram extends Program {
   }
 
   /** An attempt that has failed for its program may still store its request, until the fault has ended. */
-  async #awaitCalls(chats: readonly Chat[]): Promise<void> {
+  async awaitCalls(chats: readonly Chat[]): Promise<void> {
     const { journal, site } = this;
     const turns = chats.flatMap((chat) => chat.turns);
     const hasFailed = turns.some(({ attempts, accepted }) => attempts > 1 || accepted === null);

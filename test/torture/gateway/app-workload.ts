@@ -18,7 +18,7 @@ const IMAGES = 'SELECT FROM fastpaca_images WHERE context_id = $1';
 type Step = (program: AppProgram, chat: Chat) => Promise<Turn>;
 
 /** An impatient program gives up at the first failure, and asks another question instead. */
-async function askAfter(
+export async function askAfter(
   program: AppProgram,
   chat: Chat,
   before: readonly Message[],
