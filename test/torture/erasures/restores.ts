@@ -127,7 +127,10 @@ async function restore(client: Client, args: string[], beforeCall: () => Promise
   const line = ['restore', ...args, '--tenant', tenant, '--json'];
   let report = '';
   await journal.until(`fastpaca ${line.join(' ')}`, async () => {
-    const { code, out, err } = await execute('cli/fastpaca.js', line, { env });
+    const { code, out, err } = await execute('cli/fastpaca.js', line, {
+      cwd: site.cluster.dir,
+      env,
+    });
     journal.note(`fastpaca ${line.join(' ')}: ${code} ${JSON.stringify(out + err)}`);
     report += out;
     // An earlier run may have restored a conversation before it failed.
