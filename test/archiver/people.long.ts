@@ -200,7 +200,9 @@ test('a salvage keeps authors, and a repair repeats an erasure in a room that is
 });
 
 test("the changelog's query lists the answer that follows an erased question", async () => {
-  const sql = /```sql\n([^`]+);/.exec(readFileSync(join(ROOT, 'CHANGELOG.md'), 'utf8'))?.[1];
+  const sql = /```sql\n(SELECT DISTINCT t\.[^`]+);/.exec(
+    readFileSync(join(ROOT, 'CHANGELOG.md'), 'utf8'),
+  )?.[1];
   await say('moderated', 'eve~4');
   await send('POST', 'moderated/messages', { message: { role: 'assistant', content: 'For Eve' } });
   await send('DELETE', 'moderated/messages/1?erase=true');
