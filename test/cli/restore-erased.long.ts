@@ -151,11 +151,13 @@ for (const [before, callNumber] of Object.entries({ claim: 2, check: 3, last: 4 
 }
 
 test('a cluster that is restored from a backup remembers her', async () => {
+  await erase('user=adalovelace');
+  await output('backup wednesday');
   await node.kill('SIGTERM');
   node.env['FASTPACA_ARCHIVER_ENABLED'] = 'false';
   node.env['FASTPACA_RAFT_DATA_DIR'] = join(cluster.dir, 'restored');
   outputOf(
-    await execute('cli/fastpaca.js', ['restore', 'tuesday'], { cwd: cluster.dir, env: node.env }),
+    await execute('cli/fastpaca.js', ['restore', 'wednesday'], { cwd: cluster.dir, env: node.env }),
   );
   await node.startReady();
   const { err } = await cli('restore monday --context a-own --as other');
