@@ -5,7 +5,8 @@
  *   named        "Observation: …", "Result of step 3: …", of any length
  *   labelled     all that begin with the word of most long messages. A long one without it may
  *                be a task
- *   unlabelled   no such word, and most messages are long
+ *   unlabelled   no such word, and most messages are long. One that opens like a withdrawal may
+ *                be a task
  *   files        an agent with tool calls gets its outputs as results, except for screenshots
  *   reminders    such an agent may follow its results with one text, such as "Turn 3 of 30"
  *
@@ -19,6 +20,11 @@ const SHORT_TOKENS = 100;
 const NAMED =
   /^\W{0,2}(?:observation|output|result|error|std(?:out|err)|exit code|traceback|returncode|tool[ _](?:response|result|output))\b[^\n]{0,30}?[:>\]]/i;
 const NAMED_LABEL = 'an output';
+/** Words that may withdraw a task, or an exclamation in any language. */
+const WITHDRAWAL =
+  /^\W*(?:no|wait|actually|sorry)\b|\b(?:stop|cancel|abort|instead|forget|disregard|do not|don['’]?t|never ?mind|changed? (?:of plan|my mind))\b|\p{L} ?(?:!+\s|！)/iu;
+/** The characters of a text in which a withdrawal is looked for. */
+const WITHDRAWAL_CHARS = 120;
 /** Three characters, and the rest of their word. */
 const LABEL = /^.{0,2}(?:\p{L}+|.)/su;
 /** A line that announces a task, as in the first task. */
@@ -78,7 +84,8 @@ export function guessOutputs<T extends Asked>(
     ) ?? [];
   // Short messages before the oldest long one do not count: in a window they outlast the outputs.
   const since = later.length - later.findIndex((message) => message === long[0]?.message);
-  const unlabelled = prevailing === undefined && 2 * long.length > since ? long : [];
+  const isUnlabelled = prevailing === undefined && 2 * long.length > since;
+  const unlabelled = isUnlabelled ? long.filter(({ message }) => !mayWithdraw(message)) : [];
   const labelled = others.filter(({ label }) => label === NAMED_LABEL || label === prevailing);
   return new Set([...files, ...[...labelled, ...unlabelled].map(({ message }) => message)]);
 }
@@ -95,6 +102,10 @@ function remindersAmong<T extends Asked>(later: readonly T[]): T[] {
     if (inTurns.length < REMINDER_COPIES_MIN) return [];
     return copies.every(({ tokens }) => tokens > SHORT_TOKENS) ? copies : copies.slice(0, -1);
   });
+}
+
+function mayWithdraw({ text = '' }: Asked): boolean {
+  return WITHDRAWAL.test(text.slice(0, WITHDRAWAL_CHARS));
 }
 
 function withoutNumbers(text: string): string {

@@ -11,6 +11,8 @@ const CASES: [name: string, asked: string[], hasTools?: boolean][] = [
   ['short questions', ['Hi', 'Why A?', 'Why B?', 'Why C?']],
   ['short outputs with a name', ['Count.', 'Observation: 3!', 'Error: none!', 'Now read.']],
   ['long outputs without a label', ['Count.', 'total…!', 'drwx…!', 'Stop that.', 'def f…!']],
+  ['long withdrawals among outputs without a label', ['Count.', 'total…!', 'STOP, and…', 'drwx…!', 'Sorry, don’t count…', 'a…!', 'b…!', 'Halt! Nichts…', 'stopped…!']],
+  ['labelled outputs that sound like withdrawals', ['Count.', '>>> a…!', '>>> do not…!']],
   ['a long task among labelled outputs', ['Count.', '>>> a…!', 'Research…', '>>> b…!', '>>> ok!']],
   ['a task with the first letters of the outputs', ['Count.', 'Res 1…!', 'Research…', 'Res 2…!']],
   ['one long message in a chat', ['Hi', 'Look…', 'Why?', 'And?']],
