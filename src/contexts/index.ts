@@ -22,7 +22,7 @@ export { ANSWER_BYTES_MAX, isWholeWindow, projectView, summarySegment, wholeElem
 export type { Projection, ProjectionElement, ProjectionQuery, Segment, WindowRead } from './window/fit-window.ts';
 export { needsTexts } from './window/cut-window.ts';
 export { tokensOf } from './window/shrink-results.ts';
-export { agentTask, loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
+export { agentTask, keptInstructions, loneTaskMax, TaskQueue, TASKS_SHARE } from './window/tasks.ts';
 export { aheadTokens, dueRange } from './window/when-to-summarise.ts';
 export { coveredEnd, hasWholeReplacement, isCurrentRequest, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
 export type { Summarised } from './window/summary-ranges.ts';

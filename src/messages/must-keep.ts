@@ -7,6 +7,7 @@
  *   directives   changes of tools, capabilities or settings that are in force (directives.ts)
  *   the task     the user's messages that are no outputs of an agent (agent-outputs.ts), newest
  *                first, within their share of the budget (contexts/window/tasks.ts)
+ *   instructions system messages after the prompt, newest first, within a share of their own
  *
  * Apply reads these rules, so a change of them needs a new command format.
  */

@@ -12,10 +12,11 @@
  */
 import { textOf } from '../../base/codec.ts';
 import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
+import { ascending } from '../../messages/must-keep.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import type { ContextConfig } from '../records/context-record.ts';
-import { rowParts } from '../records/message.ts';
+import { RoleKind, rowParts } from '../records/message.ts';
 import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { findEarlierDirectives, findKept } from './kept/find-kept.ts';
@@ -23,7 +24,7 @@ import { isOfModel } from './floor.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { withoutGuessedOutputs } from './guessed-outputs.ts';
 import { textExcerptOf } from './kept/part-excerpts.ts';
-import { agentTask, loneTaskMax, TASKS_SHARE } from './tasks.ts';
+import { agentTask, keptInstructions, loneTaskMax, TASKS_SHARE } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
 /** Pinned first messages take at most this share of the budget, and of the policy's `limit`. */
@@ -40,7 +41,7 @@ export interface FirstMessages {
   readonly tokens: number;
   /** The log has no answer before this seq. 0 if the policy pins none. */
   readonly end: number;
-  /** Seqs of the pinned tasks, ascending. */
+  /** Seqs of the pinned tasks and later system messages, ascending. */
   readonly tasks?: readonly number[];
   /** User messages from this seq on are tasks, pinned or not. Absent without `hasTaskOrder`. */
   readonly tasksFrom?: number;
@@ -94,7 +95,10 @@ function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessa
   const pinsTasks = policy.pin && policy.strategy !== 'manual';
   if (!pinsTasks && !hasTaskOrder) return first;
   const lastSeq = pinsTasks ? input.lastSeq : Math.max(0, first.end - 1);
-  const { messages, hasTools, promptTokens } = readUserMessages(source, { ...input, lastSeq });
+  const { messages, instructions, hasTools, promptTokens } = readUserMessages(source, {
+    ...input,
+    lastSeq,
+  });
   const lastFirst = messages.findLast(({ seq }) => seq < first.end)?.seq ?? 0;
   const end = Math.min(first.end, Math.max(lastFirst, window.firstMessagesEnd ?? 0));
   const seqs = first.seqs.filter((seq) => seq < end);
@@ -123,7 +127,9 @@ function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessa
     hasOutputsAfter: ({ seq }) => outputs.values().some((output) => output > seq),
   });
   if (task !== undefined && !tasks.includes(task.seq)) tasks.push(task.seq);
-  return { ...pinned, tasks, outputs };
+  const countLeft = Math.max(0, limits.countMax - tasks.length);
+  const newest = keptInstructions(instructions, left).toReversed().slice(0, countLeft);
+  return { ...pinned, tasks: ascending([...tasks, ...newest.map(({ seq }) => seq)]), outputs };
 }
 
 interface UserMessage {
@@ -172,6 +178,7 @@ function outputsAmong(
 function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: FirstMessagesInput) {
   const read = {
     messages: [] as UserMessage[],
+    instructions: [] as { seq: number; tokens: number }[],
     hasTools: false,
     promptTokens: 0,
   };
@@ -182,6 +189,7 @@ function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: Fi
     const row = source.peek(seq);
     if (row === null) return;
     if (seq <= leadingSeq) read.promptTokens += row.tokens;
+    else if (row.roleKind === RoleKind.system) read.instructions.push({ seq, tokens: row.tokens });
     if (row.calls) callTokens = row.tokens;
     if (row.linkCount > 0) read.hasTools = true;
     const followsResult = resultSeq === seq - 1;

@@ -10,6 +10,8 @@
 export const TASKS_SHARE = 0.25;
 /** The task that an agent's outputs follow stays up to this share of the budget after the prompt. */
 const AGENT_TASK_SHARE = 0.75;
+/** System messages after the prompt get this share of the budget. */
+const INSTRUCTIONS_SHARE = 0.1;
 /** The newest task stays if it has at most this many tokens, however small the tasks' budget is. */
 const SHORT_TOKENS = 100;
 
@@ -32,6 +34,18 @@ export function agentTask<T extends { readonly tokens: number }>(
   const task = tasks.at(-1);
   if (task === undefined || !hasOutputsAfter(task)) return undefined;
   return task.tokens <= AGENT_TASK_SHARE * left ? task : undefined;
+}
+
+/**
+ * The newest of the system messages after the prompt that fit their share. They outlast the tasks
+ * around them. A later one may cancel an earlier one, so none stays without all later ones.
+ */
+export function keptInstructions<T extends { readonly tokens: number }>(
+  messages: readonly T[],
+  budget: number,
+): T[] {
+  let room = INSTRUCTIONS_SHARE * budget;
+  return messages.slice(1 + messages.findLastIndex(({ tokens }) => (room -= tokens) < 0));
 }
 
 /**

@@ -11,11 +11,18 @@
  * and directives (standing-steps.ts).
  */
 import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
-import { afterLastAnswer, isProgramsKind } from '../../messages/must-keep.ts';
+import { afterLastAnswer, isProgramsKind, standingMessages } from '../../messages/must-keep.ts';
 import { partType } from '../../messages/part-types.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
-import { agentTask, loneTaskMax, TaskQueue, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
+import {
+  agentTask,
+  keptInstructions,
+  loneTaskMax,
+  TaskQueue,
+  TASKS_SHARE,
+  tokensOf,
+} from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
@@ -52,9 +59,12 @@ interface Options {
 /** Returns the indexes of the messages of `request` to keep, ascending. */
 export function chooseMessages(request: Messages, window: Messages, options: Options): number[] {
   const { isExact, alternates, budget } = options;
-  const answers = answerStarts(request);
+  const skipped = skippedSteps(request, window);
+  const starts = answerStarts(request);
+  const answers = starts.filter((start) => !skipped.has(start));
   const shownAnswers = answerStarts(window);
-  if (shownAnswers.length >= answers.length) return [...request.keys()];
+  if (shownAnswers.length >= answers.length)
+    return [...request.keys()].filter((i) => !skipped.has(i));
   const newestQuestion = request.findLastIndex(isQuestion);
   // The newest step stays, unless a question follows it.
   const floorStart = Math.max(answers.at(-1) ?? 0, newestQuestion);
@@ -62,7 +72,7 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const tailStart = standing.tailStart(answers, shownAnswers.length) ?? floorStart;
   const shown = userMessages(window.slice(0, shownAnswers[0])).map(({ key }) => key);
   const asked = userMessages(request);
-  const openingEnd = answers[0] ?? 0;
+  const openingEnd = starts[0] ?? 0;
   const outputs = outputsIn(request, { asked, openingEnd, tailStart });
   const mayBeTasks = asked.filter(({ index }) => !outputs.has(index));
   const layout = { asked: mayBeTasks, outputs, shown, openingEnd, tailStart, budget };
@@ -88,14 +98,68 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   for (const index of standing.keptWith(kept, tailStart)) kept.add(index);
 
   const promptEnd = promptOf(request).length;
-  // Unless the template alternates, two more kinds of system message stay: those before the first
+  // Unless the template alternates, more system messages stay: the newest, those before the first
   // answer, in which agents describe their environment, and those with a block other than text,
   // which may be an unknown directive.
+  const instructions = new Set(instructionsIn(request, layout));
   const setsUp = (i: number, message: ItemMessage) =>
-    isSystem(message) && !alternates && (i < openingEnd || !message.parts.every(isText));
+    isSystem(message) &&
+    !alternates &&
+    (i < openingEnd || instructions.has(i) || !message.parts.every(isText));
   return request.flatMap((message, i) =>
-    i < promptEnd || i >= tailStart || kept.has(i) || setsUp(i, message) ? [i] : [],
+    i < promptEnd || (i >= tailStart && !skipped.has(i)) || kept.has(i) || setsUp(i, message)
+      ? [i]
+      : [],
   );
+}
+
+/**
+ * The indexes of the old steps that the policy `skip_parts` has taken out of the window. Such a
+ * window begins with answers that have no results, where the request has steps with results:
+ *
+ *   request   Q1   call   result   A1   Q2   call   result   A2   Q3   call   result
+ *   window    Q1                   A1   Q2                   A2   Q3   call   result
+ *
+ * Messages stay verbatim, so a step leaves whole, with any text beside its calls.
+ */
+function skippedSteps(request: Messages, window: Messages): Set<number> {
+  const shown = stepsOf(window);
+  const firstCall = shown.findIndex(({ messages }) => messages.some(hasResults));
+  const wholeCount = firstCall === -1 ? 1 : shown.length - firstCall;
+  if (shown.length <= wholeCount) return new Set();
+  const older = stepsOf(request).slice(0, -wholeCount);
+  const compared = older.slice(wholeCount - shown.length);
+  if (!compared.some(({ messages }) => isSkippable(messages))) return new Set();
+  const skipped = older.filter(({ messages }) => isSkippable(messages));
+  return new Set(skipped.flatMap(({ start, messages }) => messages.map((_, i) => start + i)));
+}
+
+/** Each answer with the messages up to the next one. */
+function stepsOf(messages: Messages) {
+  const starts = answerStarts(messages);
+  return starts.map((start, i) => ({ start, messages: messages.slice(start, starts[i + 1]) }));
+}
+
+/** Whether a step has only calls with their results, and nothing that a cut must keep. */
+function isSkippable(step: Messages): boolean {
+  const isOfTools = (message: ItemMessage) => isAnswer(message) || hasResults(message);
+  if (!step.some(hasResults) || !step.every(isOfTools) || step.some(isCompaction)) return false;
+  const ids = itemsOf(step).flatMap(({ callId }) => callId ?? []);
+  const isPaired = Map.groupBy(ids, (id) => id)
+    .values()
+    .every((uses) => uses.length === 2);
+  const { directives, openCalls } = standingMessages(step.entries());
+  return isPaired && userMessages(step).length + directives.length + openCalls.length === 0;
+}
+
+/** The indexes of the system messages between the first answer and the tail that stay. */
+function instructionsIn(request: Messages, { openingEnd, tailStart, budget }: Layout): number[] {
+  const later = request.flatMap((message, index) =>
+    index >= openingEnd && index < tailStart && isSystem(message)
+      ? { index, tokens: estimate(message.parts) }
+      : [],
+  );
+  return keptInstructions(later, budget - estimate(promptOf(request))).map(({ index }) => index);
 }
 
 interface Layout extends Record<'openingEnd' | 'tailStart' | 'budget', number> {

@@ -126,6 +126,16 @@ it('short tasks outlast their answers and results', () => {
   assert.match(rows.shown(), /^1,2,3,7,11,15,19,23,/);
 });
 
+it('a later system message outlasts the tasks, unless newer ones fill its share', () => {
+  const rows = start([assistant(text()), system()]);
+  beginTurn(rows);
+  for (let i = 0; i < 20; i++) rows.run(append(asking(300)));
+  for (const budget of [null, 1000]) assert.match(rows.shown(budget), /^1,2,5,/);
+  for (let i = 0; i < 20; i++)
+    rows.run(append([message('system', [text()], { each: 50 }), ...asking(300)]));
+  assert.doesNotMatch(rows.shown(), /,5,/);
+});
+
 it("an agent's reminders after each result displace no task", () => {
   for (const each of [20, 150]) {
     for (const isRemark of [false, true]) {
