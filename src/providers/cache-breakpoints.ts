@@ -48,6 +48,7 @@ const BREAKPOINT = '{"mode":"explicit"}';
 const CACHEABLE = /^"(text|image|file|document|search_result|container_upload|tool[_-]result)"$/;
 /** Bedrock refuses a cache point directly behind some documents. */
 const BEDROCK_CACHEABLE = /^\{"(text|image|toolResult)":/;
+const BLANK = /^"(?:\s|\\[nrt])*"$/;
 const RESULT = /"(?:tool[_-]result|toolResult)"/;
 /** @ai-sdk/anthropic reads both. */
 const SDK_OPTIONS = ['cacheControl', 'cache_control'];
@@ -226,6 +227,8 @@ function addAtTurnEnds(
 function isCacheable(block: string, hiddenCalls: readonly string[]): boolean {
   const call = memberText(block, 'tool_use_id') ?? memberText(block, 'toolCallId') ?? '';
   const type = memberText(block, 'type');
+  // Claude refuses a breakpoint on an empty text.
+  if (BLANK.test(memberText(block, 'text') ?? '')) return false;
   if (type === null) return BEDROCK_CACHEABLE.test(block);
   return CACHEABLE.test(type) && !hiddenCalls.includes(call);
 }

@@ -184,12 +184,13 @@ function withLastBreakpoint(window: Window, breakpoint: unknown): Window {
   if (breakpoint === undefined || window.fields.changed?.length === 0) return window;
   const last = window.messages.at(-1)?.copy() ?? {};
   const blocks = blocksOf(last['content']);
-  const block = blocks.at(-1);
+  const at = blocks.findLastIndex((each) => asObject(each)['text'] !== '');
+  const block = blocks[at];
   if (last['role'] !== 'user' || !isObject(block) || breakpointHolders(last).length > 0)
     return window;
   const updated = WireMessage.of({
     ...last,
-    content: blocks.with(-1, { ...block, [CACHE_CONTROL]: breakpoint }),
+    content: blocks.with(at, { ...block, [CACHE_CONTROL]: breakpoint }),
   });
   return { ...window, messages: window.messages.with(-1, updated) };
 }

@@ -1,6 +1,7 @@
 /** The breakpoint for Claude's prompt cache that the store adds to a history that it supplies. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { endBreakpoint } from '../../../src/providers/index.ts';
 import { clock } from '../../http/tables.ts';
 import { call } from '../../support/processes.ts';
 import {
@@ -50,6 +51,12 @@ test("an agent's steps are marked once its history is long enough to be cached",
   assert.deepEqual(await send('steps', long, {}, use('toolu_3')), ['tool_result']);
   clock.now += 5 * MINUTE_MS;
   assert.deepEqual(await send('steps', result('toolu_3')), []);
+});
+
+test('an empty text takes no mark', () => {
+  const message = JSON.stringify(user(text('Two'), text(''), text(' \n')));
+  const marked = endBreakpoint({ count: 1, message: () => message }).get(0) ?? '{}';
+  assert.deepEqual(marksIn({ messages: [JSON.parse(marked)] }), ['Two']);
 });
 
 test('a policy with cache marks after any pause', async () => {
