@@ -137,8 +137,8 @@ export class ModelRequest extends ModelBody implements RequestParts {
   }
 
   /** Defers a measurement of the sent messages until it is read, or until they are dropped. */
-  measure(count: (messages: MessageList) => number): () => number {
-    let result: number | undefined;
+  measure<T>(count: (messages: MessageList) => T): () => T {
+    let result: T | undefined;
     const read = () => (result ??= count(splitMessages(this.sentJson)));
     this.#beforeDrop = read;
     return read;

@@ -12,6 +12,7 @@
 import { LruCache } from '../base/lru-cache.ts';
 import { loadPricePackage } from '../prices/index.ts';
 import { ModelList, type ListServer } from './model-list.ts';
+import { showsLimit, stallAfter, type Reading, type Stall } from './truncation.ts';
 
 /** No model is known to take more, and a window of this size can still be read (ANSWER_BYTES_MAX). */
 const SIZE_DEFAULT = 10_000_000;
@@ -21,6 +22,7 @@ const SIZE_MAX = 100_000_000;
 const ESTIMATE_ERROR = 1.5;
 const LEARNT_MS = 3_600_000;
 const MODELS_MAX = 10_000;
+const STALLS_MAX = 10_000;
 
 export interface SizeKey {
   /** The caller's tenant; '' if there is none. */
@@ -64,6 +66,8 @@ export class ModelSizes {
   readonly #url: string;
   readonly #now: () => number;
   readonly #models = new LruCache<Model>(MODELS_MAX, () => 1);
+  /** By chat and model. */
+  readonly #stalls = new LruCache<Stall>(STALLS_MAX, () => 1);
 
   constructor(upstream: ListServer & { readonly url: string }, now = () => Date.now()) {
     this.list = new ModelList(upstream, now);
@@ -138,17 +142,18 @@ export class ModelSizes {
   }
 
   /**
-   * The model has read less than it was sent (truncation.ts). Those tokens are its size if it reads
-   * about as many of a larger request. Returns whether it has learnt the size.
+   * The model has read less of a chat's prompt than it was sent (truncation.ts). That shows a size
+   * only if none is known, and if the count has stalled. Returns whether it has learnt the size.
    */
-  truncated(key: SizeKey, { taken, sent }: Shortfall): boolean {
+  truncated(key: SizeKey, chat: string, reading: Reading): boolean {
     const model = this.#model(key);
-    const before = model.unconfirmed;
-    const most = Math.max(taken, before?.taken ?? 0);
-    model.unconfirmed = { taken, sent };
-    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken))
+    if (this.#learntOf(model) !== null || model.listed !== null || model.catalogued !== null)
       return false;
-    return this.#learn(model, model.largest < before.sent ? Math.max(model.largest, most) : most);
+    const name = `${chat} ${key.route ?? ''} ${key.model}`;
+    const stall = stallAfter(this.#stalls.get(name), reading);
+    this.#stalls.keep(name, stall);
+    if (!showsLimit(stall) || model.largest >= stall.first.sent) return false;
+    return this.#learn(model, Math.max(model.largest, stall.first.taken));
   }
 
   #learn(model: Model, tokens: number): boolean {

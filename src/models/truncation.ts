@@ -4,13 +4,16 @@
 const TRUNCATED_TOKENS_MIN = 1024;
 /** Below this share of the tokens that it was sent, a model has not read them all. */
 const READ_SHARE_MIN = 0.9;
-/** Tokenizers split a text at least into these pieces. */
+/** Even dense text, such as code or Chinese, has so many bytes for each token. */
+const TOKEN_BYTES_MIN = 2;
+/** Common tokenizers split a text at least into these pieces. */
 const PIECE =
   /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}]{1,4}|[^\s\p{L}\p{N}]?[\p{L}\p{M}']+|\p{N}+|[^\s\p{L}\p{N}]+/gu;
 /** A long text is counted by so many samples. */
 const SAMPLES = { count: 64, chars: 1024 };
 
 /**
+ * Whether the model may have dropped a part. A compact tokenizer looks the same in one call.
  * `read`: the input tokens of the usage. `counted`: the store's count, which alone would not do
  * since tokenizers differ. `least` gives `leastTokensIn` the prompt, and is rarely called.
  */
@@ -19,7 +22,39 @@ export function isTruncated(read: number, counted: number, least: () => number):
   return read < READ_SHARE_MIN * least();
 }
 
-/** The fewest tokens that any model counts for a text. */
+/** One call of a chat. */
+export interface Reading {
+  /** The input tokens of the usage. */
+  readonly taken: number;
+  /** The prompt, by `leastTokensIn` and in bytes. */
+  readonly sent: number;
+  readonly bytes: number;
+}
+
+/** Calls of one chat over which the prompt has grown, and the usage has not. */
+export interface Stall {
+  readonly first: Reading;
+  readonly last: Reading;
+}
+
+/** Extends the stall by a call, or begins a new one if the call has another explanation. */
+export function stallAfter(stall: Stall | undefined, reading: Reading): Stall {
+  const fresh = { first: reading, last: reading };
+  if (stall === undefined) return fresh;
+  const { first, last } = stall;
+  if (reading.sent < last.sent) return fresh;
+  if (reading.taken > first.taken || reading.taken < first.taken / 2) return fresh;
+  // A server that leaves cached tokens out of its usage counts only the new messages.
+  if (reading.taken <= (reading.bytes - last.bytes) / TOKEN_BYTES_MIN) return fresh;
+  return { first, last: reading };
+}
+
+/** Whether the prompt has grown by the whole count. Any tokenizer would count some of that. */
+export function showsLimit({ first, last }: Stall): boolean {
+  return last.sent - first.sent >= first.taken;
+}
+
+/** The fewest tokens that common tokenizers count for a text. */
 export function leastTokensIn(text: string): number {
   const stride = Math.max(SAMPLES.chars, text.length / SAMPLES.count);
   let count = 0;

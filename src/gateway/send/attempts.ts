@@ -6,7 +6,7 @@ import { nullOn } from '../../base/errors.ts';
 import { reasonOf } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { pause, within } from '../../base/pause.ts';
-import { splitMessages } from '../../ingest/index.ts';
+import { listBytes, splitMessages } from '../../ingest/index.ts';
 import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
 import type { CallOutcome, Refusal, SizeKey, TooLong } from '../../models/index.ts';
 import { budgetWithin, fallbackOf, sizeKeyOf, type TrialFit } from '../plan/budgets.ts';
@@ -55,7 +55,8 @@ export class Attempts {
   readonly #call: ModelCall;
   readonly #turn: OpenTurn;
   readonly #model: SizeKey;
-  readonly #leastTokens: () => number;
+  /** The size of the messages that were sent. */
+  readonly #measured: () => { readonly sent: number; readonly bytes: number };
   #pauses = 0;
   #shortenings = 0;
   /** The tokens of the last refused attempt, if the refusal stated no limit. */
@@ -72,10 +73,10 @@ export class Attempts {
     this.#call = call;
     this.#turn = turn;
     this.#model = sizeKeyOf(call);
-    this.#leastTokens = call.body.measure(
-      (messages) =>
-        this.#guarded(() => call.protocol.leastTokensOf(messages, call.body.fields)) || 0,
-    );
+    this.#measured = call.body.measure((messages) => ({
+      sent: this.#guarded(() => call.protocol.leastTokensOf(messages, call.body.fields)) || 0,
+      bytes: listBytes(messages),
+    }));
   }
 
   /** The window's version. Null unless the model gets the context's window unchanged. */
@@ -164,16 +165,16 @@ export class Attempts {
 
   #learn(read: number): boolean {
     const { sizes } = this.#parts.upstream;
-    const least = this.#tokensIfTruncated(read);
-    if (least !== null && sizes.truncated(this.#model, { taken: read, sent: least }))
-      this.prompt.isTooLong = true;
+    const { context } = this.#turn.conversation;
+    this.#wasTruncated = this.#seemsTruncated(read);
+    const reading = this.#wasTruncated && { taken: read, ...this.#measured() };
+    if (reading && sizes.truncated(this.#model, context, reading)) this.prompt.isTooLong = true;
     if (this.#refusedTokens !== null) {
       const taken = read || this.prompt.tokens;
       const sent = (this.#refusedTokens * taken) / this.prompt.tokens;
       sizes.refused(this.#model, { taken, sent }, this.#answerTokens);
     }
     sizes.took(this.#model, read);
-    this.#wasTruncated = least !== null;
     this.#isFitDue = this.#wasTruncated || this.#shortenings > 0;
     return this.#wasTruncated;
   }
@@ -217,15 +218,12 @@ export class Attempts {
     return protocol.roomOf(body.fields).answerTokens ?? 0;
   }
 
-  /**
-   * Detects a prompt that the server truncated without an error, as Ollama does. Returns a lower
-   * bound on the tokens sent if the model clearly read fewer than that, and otherwise null.
-   */
-  #tokensIfTruncated(read: number): number | null {
+  /** Whether the server may have truncated the prompt without an error, as Ollama does. */
+  #seemsTruncated(read: number): boolean {
     const { protocol, body } = this.#call;
-    if (protocol.isEditedByProvider(body.fields)) return null;
+    if (protocol.isEditedByProvider(body.fields)) return false;
     const counted = this.version === null ? this.prompt.tokens : this.#turn.countedTokens;
-    return isTruncated(read, counted, this.#leastTokens) ? this.#leastTokens() : null;
+    return isTruncated(read, counted, () => this.#measured().sent);
   }
 
   async #refit(failed: TrialFit | undefined): Promise<void> {

@@ -116,15 +116,6 @@ test('the space for an answer is part of a size', async () => {
   assert.equal(await sizeAfter(), '31600 learnt');
 });
 
-test('a usage shows a size only if it stays while requests grow', async () => {
-  const { sizes, sizeAfter } = start(null);
-  sizes.truncated(M, { taken: 1100, sent: 6000 });
-  sizes.truncated(M, { taken: 4000, sent: 7000 });
-  assert.equal(await sizeAfter(), UNKNOWN);
-  sizes.truncated(M, { taken: 3900, sent: 8000 });
-  assert.equal(await sizeAfter(), '4000 learnt');
-});
-
 test('the largest call is the size, also if the refused one is estimated below it', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.took(M, 23_400);
@@ -154,10 +145,16 @@ const refused =
   (taken: number, sent: number, answerTokens = 0): Step =>
   (sizes) =>
     sizes.refused(M, { taken, sent }, answerTokens);
+/** Calls whose prompts grow by `step` tokens from 3,000 on. */
 const truncated =
-  (taken: number, sent: number): Step =>
-  (sizes) =>
-    sizes.truncated(M, { taken, sent });
+  (
+    count: (sent: number) => number,
+    { step = 500, chat = (_sent: number): string => 'chat' } = {},
+  ): Step =>
+  (sizes) => {
+    for (let sent = 3000; sent <= 9000; sent += step)
+      sizes.truncated(M, chat(sent), { taken: count(sent), sent, bytes: 5 * sent });
+  };
 
 // prettier-ignore
 const LESSONS: [name: string, listed: number | null, steps: Step[], size: string][] = [
@@ -174,10 +171,14 @@ const LESSONS: [name: string, listed: number | null, steps: Step[], size: string
   ['a refusal that the space for the answer explains', 6000, [refused(2000, 3000, 500)], '2500 learnt'],
   ['a refusal of a tiny request', null, [refused(511, 600)], UNKNOWN],
   ['a refusal after the model has shrunk', null, [took(9000), stated(4000), refused(3000, 4200, 100)], '4100 learnt'],
-  ['the same truncated request twice', null, [truncated(2000, 6000), truncated(2000, 6000)], UNKNOWN],
-  ['a usage that falls by more than half', null, [truncated(4100, 6000), truncated(2000, 7000)], UNKNOWN],
-  ['truncations below an earlier call', null, [took(4000), truncated(2000, 6000), truncated(2000, 7000)], '4000 learnt'],
-  ['truncations after the model has shrunk', null, [took(6500), truncated(2000, 6000), truncated(2100, 7000)], '2100 learnt'],
+  ['a usage that stays while a chat grows', null, [truncated(() => 2000)], '2000 learnt'],
+  ['a usage that wavers below a limit', null, [truncated((sent) => 2048 - (sent % 700))], '2048 learnt'],
+  ['a usage that rises slowly', null, [truncated((sent) => 0.4 * sent)], UNKNOWN],
+  ['a usage of only the new messages', null, [truncated(() => 1500, { step: 1000 })], UNKNOWN],
+  ['an equal usage in other chats', null, [truncated(() => 2000, { chat: String })], UNKNOWN],
+  ['a usage that stays below the list', 8192, [truncated(() => 2000)], '8192 listed'],
+  ['a usage that stays below a stated size', null, [stated(8192), truncated(() => 2000)], '8192 learnt'],
+  ['a usage that stays below an earlier one', null, [took(20_000), truncated(() => 2000)], UNKNOWN],
 ];
 
 for (const [name, listed, steps, size] of LESSONS) {
