@@ -10,6 +10,7 @@ import type { Replay } from './find/finding.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import { StoreWait } from './store-wait.ts';
 import { CHARS_PER_TOKEN, sizeKeyOf } from './plan/budgets.ts';
+import { alternatingMembers } from './prompts/alternating-roles.ts';
 import { cutAlone } from './prompts/cut-alone.ts';
 import { leftOutError } from './prompts/unanswered-messages.ts';
 import { eventText } from './relay/event-relay.ts';
@@ -26,6 +27,8 @@ export class Exchange {
   readonly #storeWait: StoreWait;
   readonly #stored: StoredCall;
   #addsOnlyAnswers = false;
+  /** Later attempts are sent with alternating roles. */
+  #alternates = false;
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
     const model = call.protocol.modelOf(call.body.fields);
@@ -106,9 +109,10 @@ export class Exchange {
   async #repeat(start: Start, reply: Reply, first: Relayed): Promise<Relayed> {
     let relayed = first;
     while (relayed.refusal !== undefined && reply.mayRepeat) {
-      // Which content was refused is only a guess, so do not retry if the upstream may have charged
-      // for the attempt.
-      if (relayed.refusal.kind === 'content' && !relayed.outcome.isRefused) break;
+      // The remedy for these is only a guess, so do not retry if the upstream may have charged for
+      // the attempt.
+      const isGuess = ['content', 'refused'].includes(relayed.refusal.kind);
+      if (isGuess && !relayed.outcome.isRefused) break;
       if (!(await this.#prepareNext(start, relayed.refusal)) || !this.#call.body.isWhole) break;
       relayed = await reply.relay(await this.#send(), membersOf(start));
     }
@@ -117,6 +121,10 @@ export class Exchange {
 
   /** Changes the request, or waits, for a retry after `refusal`. False if no retry can help. */
   async #prepareNext(start: Start, refusal: Refusal): Promise<boolean> {
+    if (this.#mayNeedAlternation(refusal)) {
+      this.#alternates = true;
+      return true;
+    }
     switch (start.kind) {
       case 'turn':
         return start.attempts.prepareNext(refusal, this.#abort.signal);
@@ -126,6 +134,14 @@ export class Exchange {
         if (start.error !== undefined || refusal.kind !== 'tooLong') return false;
         return cutAlone(this.#call, SHRINK * this.#call.body.sentJson.length);
     }
+  }
+
+  /** Whether the model may have refused an order of roles that the gateway has made. */
+  #mayNeedAlternation({ kind }: Refusal): boolean {
+    const { body } = this.#call;
+    // Servers word this refusal in many ways, so any unexplained refusal of a cut is suspect.
+    const isSuspect = kind === 'roleOrder' ? body.isReplaced : kind === 'refused' && body.isCut;
+    return isSuspect && !this.#alternates && alternatingMembers(this.#call) !== undefined;
   }
 
   #replyOf(meter: CallMeter): Reply {
@@ -163,7 +179,10 @@ export class Exchange {
       vendor: protocol,
       // At an application's URL the program must behave as it would without the store, so the
       // request keeps the members that ask the upstream to store state, such as `store`.
-      changes: this.#call.destination.kind === 'sought' ? {} : protocol.changesOf(body.fields),
+      changes: {
+        ...(this.#call.destination.kind !== 'sought' && protocol.changesOf(body.fields)),
+        ...(this.#alternates && alternatingMembers(this.#call)),
+      },
       usageRequest: protocol.usageRequestOf(body.fields),
       signal: this.#abort.signal,
     });

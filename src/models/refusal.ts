@@ -27,6 +27,8 @@ export type Refusal =
   | { readonly kind: 'unknownField'; readonly field: 'stream_options' | 'max_tokens' }
   /** Thinking is signed for other messages than those before it. */
   | { readonly kind: 'staleThinking' }
+  /** The model's chat template requires the user and the assistant to alternate. */
+  | { readonly kind: 'roleOrder' }
   /** The server refuses this request, for no known reason. */
   | { readonly kind: 'refused' }
   /** Other requests would fail too. */
@@ -50,6 +52,8 @@ const QUOTED = /(?:(?<!Invalid )'input':|input_value=).*/s;
 const CROWDED = /context size has been exceeded|failed to find (?:a memory slot|free space)/i;
 const STALE_THINKING =
   /signature\W+in\W+thinking|thinking\.signature|bound to a different conversation|thinking\W+blocks .{0,60}cannot be modified/i;
+/** llama.cpp reports a template's error with 500. */
+const ROLE_ORDER = /(?:must|should) alternate/i;
 /** One request is above a limit for each minute, so waiting would not help. */
 const ABOVE_RATE = /request too large for .{0,200}?limit:? (\d+), requested:? (\d+)/i;
 const ABOVE_BYTES =
@@ -97,6 +101,7 @@ export function readRefusal(status: number, text: string): Refusal {
   // llama.cpp and vLLM refuse files with 500.
   const content = isOutage(meant) && meant !== 500 ? null : contentRefusalIn(words);
   if (content !== null) return content;
+  if (ROLE_ORDER.test(words)) return { kind: 'roleOrder' };
   if (words.includes('stream_options')) return { kind: 'unknownField', field: 'stream_options' };
   if (words.includes('max_completion_tokens')) return { kind: 'unknownField', field: 'max_tokens' };
   return { kind: isOutage(meant) ? 'outage' : 'refused' };

@@ -32,9 +32,13 @@ export class WindowPrompt extends Prompt {
 
   async shorten(share: number): Promise<boolean> {
     const before = this.tokens;
-    const window = await this.#read(Math.max(1, Math.floor(before * share)));
-    this.#use(window, this.record.differs?.sent ?? this.call.body.messages.length);
-    return this.tokens < before;
+    // A window may exceed its budget to keep earlier questions, and a smaller budget releases them.
+    for (const tokens of [before * share, (before * share) / 2, 1]) {
+      const window = await this.#read(Math.max(1, Math.floor(tokens)));
+      this.#use(window, this.record.differs?.sent ?? this.call.body.messages.length);
+      if (this.tokens < before) return true;
+    }
+    return false;
   }
 
   override facts() {
