@@ -5,8 +5,7 @@ import { join } from 'node:path';
 import { zstdDecompressSync } from 'node:zlib';
 import { groupOf } from '../../../src/base/context-id.ts';
 import { postMcp, toolCall } from '../../support/mcp.ts';
-import { call } from '../../support/processes.ts';
-import type { Site } from './site.ts';
+import { patientCall, type Site } from './site.ts';
 
 /** A stream has no end. It replays the past at once. */
 const STREAM_MS = 1500;
@@ -66,7 +65,7 @@ function urlsOf(path: string, sought: Sought, id: string): string[] {
 }
 
 async function read(url: string, given: Record<string, string>): Promise<string> {
-  if (!url.includes('/stream?')) return (await call(url, 'GET', undefined, given)).text;
+  if (!url.includes('/stream?')) return (await patientCall(url, 'GET', undefined, given)).text;
   const { body } = await fetch(url, { headers: { ...given, accept: 'text/event-stream' } });
   let text = '';
   const sink = new WritableStream({ write: (chunk) => void (text += Buffer.from(chunk)) });
@@ -75,7 +74,7 @@ async function read(url: string, given: Record<string, string>): Promise<string>
 }
 
 export async function readingRoutes({ node }: Site): Promise<string[]> {
-  const { paths } = JSON.parse((await call(`${node.url}/openapi.json`)).text);
+  const { paths } = JSON.parse((await patientCall(`${node.url}/openapi.json`)).text);
   return Object.keys(paths).filter((path) => 'get' in paths[path]);
 }
 

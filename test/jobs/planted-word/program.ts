@@ -1,7 +1,7 @@
 /** A program that chats through the gateway, in one of the three APIs. */
 import assert from 'node:assert/strict';
 import type { Api } from '../../support/model/index.ts';
-import { call } from '../../support/processes.ts';
+import { patientCall } from './site.ts';
 
 const PATHS = { chat: 'chat/completions', responses: 'responses', messages: 'v1/messages' };
 
@@ -56,7 +56,7 @@ export class Program {
       messages: { model: 'claude-opus-5-5', max_tokens: 99, messages, metadata: { user_id: user } },
     }[api];
     const all = { ...this.options.headers, ...headers };
-    const answer = await call(`${url}/${PATHS[api]}`, 'POST', { ...body, ...more }, all);
+    const answer = await patientCall(`${url}/${PATHS[api]}`, 'POST', { ...body, ...more }, all);
     assert.equal(answer.status, 200, answer.text);
     this.context = answer.headers.get('fastpaca-context') ?? this.context;
     if (api === 'responses') this.responseIds.push(String(answer.json['id']));

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { encodeMessage, json, say, send, serveModel } from '../../support/model/index.ts';
 import type { Seen } from '../../support/model/index.ts';
 import { PostgresServer } from '../../support/postgres/postgres.ts';
-import { call, ClusterProcesses, until } from '../../support/processes.ts';
+import { call, ClusterProcesses, until, type Answer } from '../../support/processes.ts';
 import { execute } from '../../support/programs.ts';
 
 export const GREETING = 'Hello! How can I help you with your order today?';
@@ -19,6 +19,18 @@ export interface Prompt {
 }
 
 export type Site = Awaited<ReturnType<typeof startSite>>;
+
+/** Repeats a call that a busy node has refused. Such an answer would also hide the word. */
+export async function patientCall(...request: Parameters<typeof call>): Promise<Answer> {
+  let answer = await call(...request);
+  const isServed = () => answer.status !== 429 && answer.status !== 503;
+  const again = async () => {
+    answer = await call(...request);
+    return isServed();
+  };
+  if (!isServed()) await until(request[0], again, undefined, async () => answer.text);
+  return answer;
+}
 
 /** A text that has every planted word of `source`, as a good summary would. */
 export function notesOn(source: string): string {

@@ -1,9 +1,9 @@
 /** Ada's random chat, in which one question has the planted word, and Bob's chat beside it. */
 import assert from 'node:assert/strict';
 import { Dice } from '../../providers/simulation/dice.ts';
-import { call, until } from '../../support/processes.ts';
+import { until } from '../../support/processes.ts';
 import { Program, type Message } from './program.ts';
-import { GREETING, notesOn, type Site } from './site.ts';
+import { GREETING, notesOn, patientCall, type Site } from './site.ts';
 
 /**
  * `app`: Ada's program sends its history to an application's URL, and `own` to a conversation's.
@@ -78,7 +78,12 @@ export class Story {
 
   /** A call of the REST API, which must succeed. */
   async rest(method: string, path: string, body?: object, headers = this.headers) {
-    const { status, text } = await call(`${this.site.node.url}/v1${path}`, method, body, headers);
+    const { status, text } = await patientCall(
+      `${this.site.node.url}/v1${path}`,
+      method,
+      body,
+      headers,
+    );
     assert.ok(status < 300, `${method} ${path}: ${status} ${text}`);
     return { status, ...JSON.parse(text || '{}'), isDone: status !== 202 };
   }
@@ -122,7 +127,9 @@ export class Story {
     const { kind } = this.plan;
     for (const { options } of kind === 'app' ? [] : [this.ada, this.bob]) {
       const metadata = { app: this.app, ...(kind !== 'room' && { user_id: options.user }) };
-      assert.ok((await call(options.url, 'PUT', { metadata }, options.headers)).status < 300);
+      assert.ok(
+        (await patientCall(options.url, 'PUT', { metadata }, options.headers)).status < 300,
+      );
     }
     await this.ada.ask('Hi');
     await this.turn();

@@ -1,6 +1,7 @@
 /** The ways to delete a word that the manual shows. */
 import assert from 'node:assert/strict';
-import { call, until } from '../../support/processes.ts';
+import { until } from '../../support/processes.ts';
+import { patientCall } from './site.ts';
 import type { Kind, Story } from './story.ts';
 
 export interface Way {
@@ -65,7 +66,7 @@ async function empty(story: Story): Promise<void> {
 async function expire(story: Story): Promise<void> {
   const { url } = story.ada.options;
   await story.change('PUT', '', { ttl_seconds: 1 });
-  await until('the expiry', async () => (await call(url)).status === 404);
+  await until('the expiry', async () => (await patientCall(url)).status === 404);
   const rows = 'SELECT FROM messages WHERE context_id = $1';
   const isGone = async () =>
     (await story.site.postgres.query(rows, [story.ada.context])).length === 0;
