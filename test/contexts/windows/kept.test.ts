@@ -223,6 +223,15 @@ test('an approval is no answer, so the messages before it are still unanswered',
   assert.deepEqual(findPinned(new RowSource(rows, 'c'), { ...input, cost: head }).kept, [3, 4, 5]);
 });
 
+test('a kept question whose answer was cut is not unanswered', () => {
+  const rows = start();
+  rows.run(append([assistant(), user(), assistant(), user()]));
+  const window = { ...rows.head.window, pinned: [1, 3], firstSeq: 5 };
+  const input = { ...rows.head, window, keepsTasks: true, hasKept: true, policy: policy() };
+  const found = findPinned(new RowSource(rows, 'c'), { ...input, budget: 2000, cost: rows.head });
+  assert.deepEqual(found.kept, [5]);
+});
+
 test('command format 11 keeps the released rule', () => {
   const rows = startInFormat11();
   add(rows, assistant(call('slow')), results(running('slow')));

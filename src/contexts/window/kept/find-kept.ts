@@ -113,7 +113,7 @@ function findUnanswered(source: RowSource, seqs: readonly number[], input: Input
   let writtenMs: number | undefined;
   let isPrefill = true;
   let tokens = 0;
-  const newest = newestRows(source, seqs.slice(-KEPT_KIND_MAX));
+  const newest = newestRows(source, seqs.slice(-KEPT_KIND_MAX), input.window);
   for (const { seq, row } of afterLastAnswer(newest, isAnswer)) {
     const isOfEarlierWrite = row.writtenMs !== (writtenMs ??= row.writtenMs);
     tokens += row.tokens;
@@ -126,10 +126,13 @@ function findUnanswered(source: RowSource, seqs: readonly number[], input: Input
   return found;
 }
 
-function* newestRows(source: RowSource, seqs: readonly number[]) {
+/** Ends where a cut has left a gap, because the dropped messages had the last answer. */
+function* newestRows(source: RowSource, seqs: readonly number[], { firstSeq }: Input['window']) {
+  let next = firstSeq;
   for (const seq of seqs.toReversed()) {
-    const row = source.peek(seq);
+    const row = seq < firstSeq && seq + 1 < next ? null : source.peek(seq);
     if (row === null) return;
+    next = Math.min(seq, firstSeq);
     yield { seq, row };
   }
 }
