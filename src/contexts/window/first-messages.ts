@@ -16,7 +16,7 @@ import { ascending } from '../../messages/must-keep.ts';
 import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import type { ContextConfig } from '../records/context-record.ts';
-import { RoleKind, rowParts } from '../records/message.ts';
+import { RoleKind, rowParts, type PartInfo } from '../records/message.ts';
 import type { TaskRules } from '../records/window-history.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { findEarlierDirectives, findKept } from './kept/find-kept.ts';
@@ -189,7 +189,8 @@ function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: Fi
     const row = source.peek(seq);
     if (row === null) return;
     if (seq <= leadingSeq) read.promptTokens += row.tokens;
-    else if (row.roleKind === RoleKind.system) read.instructions.push({ seq, tokens: row.tokens });
+    else if (row.roleKind === RoleKind.system && rowParts(row).some(isText))
+      read.instructions.push({ seq, tokens: row.tokens });
     if (row.calls) callTokens = row.tokens;
     if (row.linkCount > 0) read.hasTools = true;
     const followsResult = resultSeq === seq - 1;
@@ -209,10 +210,14 @@ function readText(source: RowSource, seq: number): string | undefined {
   const row = source.withTexts().peek(seq);
   if (row === null) return undefined;
   const json = row.bytes.subarray(row.partsStart, row.partsEnd);
-  const texts = rowParts(row).filter(({ kind }) => kind.includes('text'));
+  const texts = rowParts(row).filter(isText);
   return joinedText(
     texts.map(({ start, end }) => ({ text: textExcerptOf(json.subarray(start, end)) })),
   );
+}
+
+function isText({ kind }: PartInfo): boolean {
+  return kind.includes('text');
 }
 
 function readParts(source: RowSource, seq: number): string {

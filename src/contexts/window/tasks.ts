@@ -37,7 +37,7 @@ export function agentTask<T extends { readonly tokens: number }>(
 }
 
 /**
- * The newest of the system messages after the prompt that fit their share. They outlast the tasks
+ * The newest of the system messages with text after the prompt that fit their share. They outlast the tasks
  * around them. A later one may cancel an earlier one, so none stays without all later ones.
  */
 export function keptInstructions<T extends { readonly tokens: number }>(

@@ -155,7 +155,7 @@ function isSkippable(step: Messages): boolean {
 /** The indexes of the system messages between the first answer and the tail that stay. */
 function instructionsIn(request: Messages, { openingEnd, tailStart, budget }: Layout): number[] {
   const later = request.flatMap((message, index) =>
-    index >= openingEnd && index < tailStart && isSystem(message)
+    index >= openingEnd && index < tailStart && isSystem(message) && message.parts.some(isText)
       ? { index, tokens: estimate(message.parts) }
       : [],
   );
