@@ -73,6 +73,7 @@ for (const id of ['claim', 'check', 'last']) {
   await ask(`race-${id}`, id, `RACE-${id.toUpperCase()}`);
   await ask(`own-${id}`, `owner-${id}`, `OWNER-${id.toUpperCase()}`);
 }
+await send('PUT', '/labelled', { metadata: { user_id: 'adalovelace' } });
 await output('backup monday');
 
 test('she stays erased, even if the store had nothing of her by then', async () => {
@@ -100,6 +101,8 @@ test('she stays erased, even if the store had nothing of her by then', async () 
 test('no other selection brings her back', async () => {
   const named = await cli('restore monday --context a-own --as copy');
   assert.deepEqual([named.code, await wordsIn('copy')], [1, null]);
+  const { err } = await cli('restore monday --metadata user_id=adalovelace --yes');
+  assert.match(err, /"labelled" belongs to a person who was erased/);
   const line = JSON.parse(await output('restore monday --context a-room --as copy --json'));
   assert.deepEqual(line, { id: 'copy', status: 'restored', message_count: 4, erased_count: 4 });
   await erase('prefix=a-');

@@ -42,7 +42,7 @@ export class ErasedPeople {
   readonly #client: Client;
   readonly #selection: Selection;
   readonly #digestOf: (person: string) => string;
-  /** The person whom the selection names. */
+  /** The person whom `--user` names. */
   readonly #named: string | undefined;
   /** Her erasures before the restore began. It undoes these, but yields to a later one. */
   #undone: readonly PastErasure[] = [];
@@ -51,8 +51,7 @@ export class ErasedPeople {
     this.#digestOf = (person) => server.personDigest(selection.tenant, person);
     this.#client = client;
     this.#selection = selection;
-    // An erasure by this field is one of the person, too.
-    this.#named = selection.user ?? selection.metadata[USER_FIELD];
+    this.#named = selection.user;
   }
 
   async begin(): Promise<void> {
@@ -133,8 +132,7 @@ export function peopleIn({ rows, authors }: SavedContext): string[] {
 }
 
 function selectedScope({ tenant, user, prefix, metadata }: Selection): number[] {
-  const named = user ?? metadata[USER_FIELD];
-  const fields = Object.entries(metadata).filter(([key, to]) => key !== USER_FIELD || to !== named);
+  const fields = Object.entries(metadata).filter(([key, to]) => key !== USER_FIELD || to !== user);
   const terms = fields.map(([key, value]) => storedId(tenant, metadataTerm(key, value) ?? ''));
   return filterHashes(storedId(tenant, prefix), terms);
 }
