@@ -145,10 +145,11 @@ test('an erasure ends the call under way, whose answer is neither stored nor ask
     await post(id, ask('Secret'));
     const held = nextCall();
     const answer = client(id, { maxRetries: 2 }).chat.completions.create(ask('Sum it up'));
+    const ended = assert.rejects(answer, { code: 'draft_ended' });
     const seen = await held;
     await call(`${url}/v1/contexts/${id}${erasure}`, 'DELETE');
     say(seen, 'Secret again');
-    await assert.rejects(answer, { code: 'draft_ended' });
+    await ended;
     assert.doesNotMatch((await stored(id)).join(), /Secret/);
   }
   assert.partialDeepStrictEqual((await records('one-erased')).at(-1), {
