@@ -118,7 +118,7 @@ test('every node continues it after all were killed', async () => {
   await assertContinued(cluster.nodes, chats);
 });
 
-test('a conversation that was restored alone is left as it is, and its chat goes on in another', async () => {
+test('a chat goes on in its restored conversation, and not in a copy under a new id', async () => {
   const node = cluster.node(0);
   const chat = chats[0] ?? assert.fail();
   const [id = ''] = await contextsOf(node, chat);
@@ -127,13 +127,12 @@ test('a conversation that was restored alone is left as it is, and its chat goes
   saved = structuredClone(chats);
   await erase(node, chat);
   await fastpaca(`restore monday --user ${chat.user} --yes`, { FASTPACA_URL: node.url });
+  await assertContinued(cluster.nodes, [chat]);
+
+  await fastpaca(`restore monday --context ${id} --as copy`, { FASTPACA_URL: node.url });
   await ask(node, chat);
-  await ask(cluster.node(1), chat);
-  const others = (await contextsOf(node, chat)).filter((other) => other !== id);
-  assert.deepEqual(await storedTexts(node.url, id), texts);
-  assert.deepEqual(await Promise.all(others.map((other) => storedTexts(node.url, other))), [
-    chat.messages.map(({ content }) => content),
-  ]);
+  assert.deepEqual(await storedTexts(node.url, 'copy'), texts);
+  assert.equal((await storedTexts(node.url, id)).length, chat.messages.length);
 });
 
 test('a cluster that was restored from a backup, or from a data directory, continues it', async () => {
@@ -161,8 +160,8 @@ test('a cluster that was restored from a backup, or from a data directory, conti
 const ERASURES: Record<string, (context: string) => Promise<void>> = {
   'a purge': (context) =>
     until('the purge', async () => (await call(`${context}?purge=true`, 'DELETE')).status === 204),
-  async 'the erasure of one message'(context) {
-    assert.equal((await call(`${context}/messages/1?erase=true`, 'DELETE')).status, 200);
+  async 'the erasure of the answers'(context) {
+    assert.equal((await call(`${context}/rewind?erase=true`, 'POST', { to_seq: 1 })).status, 200);
     await until('the erasure', async () => (await call(context)).json['erasing'] !== true);
   },
 };

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { eraseOffline } from '../../src/admin/offline-erasure.ts';
 import { personDigest } from '../../src/catalog/index.ts';
+import { markedAnswers, markWrites } from '../../src/contexts/records/answer-marks.ts';
 import { ERASURES_MAX, pastErasures, RESTORED_TABLES } from '../../src/contexts/index.ts';
-import type { StoredRow, Table } from '../../src/contexts/index.ts';
+import type { RowKey, StoredRow, Table } from '../../src/contexts/index.ts';
 import { edit, fresh, named, START, type Store } from '../contexts/models/people.ts';
 import { message, text } from '../support/contexts-fixture.ts';
 
@@ -46,6 +47,21 @@ test("her edit of another's message goes, and his words stay", async () => {
   const room = roomOf('ada', 'bob');
   assert.equal(room.send('ada', edit('ada', 3)), 'ok');
   assert.deepEqual(await remainsOf(room, 'ada'), ['BOB-A', 'BOB-Q', 'bob']);
+});
+
+test('the answers to her lose their marks, and the others keep theirs', async () => {
+  const room = roomOf('ada', 'bob');
+  for (const seq of [2, 4]) {
+    for (const { table, context, key, value } of markWrites(room, { context: 'c', seq }, [
+      `m${seq}`,
+    ]))
+      room.stored.set(`${table}|${context}|${key}`, value ?? assert.fail());
+  }
+  const erasure = { context: 'c', rows: savedRows(room), people: ['ada'], stampMs: room.now };
+  const { rows } = (await eraseOffline(erasure)) ?? assert.fail();
+  const get = (table: Table, _: string, key: RowKey) =>
+    rows.find((row) => row.table === table && row.key === key)?.value;
+  assert.deepEqual(markedAnswers({ get }, 'c'), [{ mark: 'm4', seq: 4 }]);
 });
 
 test('a deleted room loses them too', async () => {

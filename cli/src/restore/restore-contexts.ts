@@ -155,7 +155,9 @@ export class ContextsRestore {
     const name = saved.redacted ? randomUUID() : `${cluster} ${time} ${saved.context}`;
     const source = createHash('sha256').update(name).digest('base64url');
     const names = { id, tenant: selection.tenant || undefined, source, run: this.#run };
-    return new Upload(saved, { client, names, onPurging: () => this.#noteWaiting(id) });
+    const { commandFormat = COMMAND_FORMAT } = this.#options;
+    const withMarks = id === saved.id && hasRule(commandFormat, 'restoredMarks');
+    return new Upload(saved, { client, names, withMarks, onPurging: () => this.#noteWaiting(id) });
   }
 
   #noteWaiting(id: string): void {

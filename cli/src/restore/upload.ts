@@ -31,8 +31,16 @@ interface Destination {
   readonly client: Client;
   /** Fields of every step. */
   readonly names: { id: string; tenant: string | undefined; source: string; run: number };
+  /** Whether the gateway is to continue the saved conversation's chat in this one. */
+  readonly withMarks: boolean;
   /** Called again and again while a purge of the id is under way. */
   readonly onPurging: () => void;
+}
+
+interface SentRow {
+  readonly table: string;
+  readonly key: string;
+  readonly value: string;
 }
 
 export class Upload {
@@ -40,7 +48,9 @@ export class Upload {
   /** Of the rows that wait for the next step. */
   bytes = 0;
   readonly #to: Destination;
-  #rows: { table: string; key: string; value: string }[] = [];
+  #rows: SentRow[] = [];
+  /** The cluster takes these only in the last step. */
+  readonly #marked: SentRow[] = [];
   #erasures = '';
   #isFirst = true;
   #result: Result | null = null;
@@ -73,6 +83,10 @@ export class Upload {
     if (this.#result !== null || RESTORED_TABLES[table] === undefined) return;
     if (table === 'author' && decodeTracedAuthor(value) === null) return;
     const row = { table, key: String(key), value: base64Of(value) };
+    if (table === 'marked') {
+      if (this.#to.withMarks) this.#marked.push(row);
+      return;
+    }
     const bytes = ROW_BYTES + row.key.length + row.value.length;
     if (this.#rows.length === RESTORE_ROWS_MAX || this.bytes + bytes > STEP_BYTES) {
       await this.flush();
@@ -87,6 +101,8 @@ export class Upload {
 
   async finish(): Promise<Result> {
     const { header, config } = this.saved.rows;
+    if (this.#rows.length + this.#marked.length > RESTORE_ROWS_MAX) await this.flush();
+    this.#rows.push(...this.#marked);
     await this.#send({
       header: base64Of(header),
       config: base64Of(config),

@@ -6,6 +6,7 @@
  */
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { addRange, countOf, gaps } from '../../base/seq-ranges.ts';
+import { markWrites, savedAnswers } from '../records/answer-marks.ts';
 import { unarchivedHeader } from '../records/archive/archive-marks.ts';
 import type { CommandOf } from '../records/commands.ts';
 import {
@@ -78,6 +79,7 @@ export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
   attachment: { keys: 'string' },
   attachmentPiece: { keys: 'string' },
   author: { keys: 'string', decode: decodeTracedAuthor },
+  marked: { keys: 'number' },
 };
 
 type Step = CommandOf<'restore'>;
@@ -100,7 +102,7 @@ export function restore(tx: Transaction, step: Step): Reply {
     format,
   );
   if (restoring === null || !knowsTables(format, step)) return refuse('invalid_command');
-  tx.write(step.rows.map((row) => ({ ...row, context })));
+  tx.write(step.rows.filter((row) => !isMarked(row)).map((row) => ({ ...row, context })));
   if (before?.hasOwnId === true) tx.write(unlist(rows, 'reserved', context));
   const version = tx.has('separateLives') ? (before?.version ?? 0) : 0;
   if (step.last !== null) return finish(tx, step, { restoring, version });
@@ -117,8 +119,23 @@ export function restore(tx: Transaction, step: Step): Reply {
   return progress('copying');
 }
 
-function knowsTables(format: number, { rows }: Step): boolean {
+function knowsTables(format: number, { rows, last }: Step): boolean {
+  if (rows.some(isMarked) && (last === null || !hasRule(format, 'restoredMarks'))) return false;
   return hasRule(format, 'authorTraces') || rows.every(({ table }) => table !== 'author');
+}
+
+function isMarked({ table }: Step['rows'][number]): boolean {
+  return table === 'marked';
+}
+
+/**
+ * Marks the saved answers again, so that their chat goes on in this context. The saved rows are
+ * not copied: a purge could not find the marks of an incomplete or damaged set of rows.
+ */
+function restoreMarks(tx: Transaction, { context, rows }: Step): void {
+  const saved = new Map(rows.filter(isMarked).map(({ key, value }) => [key, value]));
+  const answers = savedAnswers({ get: (_table, _context, key) => saved.get(key) }, context);
+  for (const { seq, marks } of answers) tx.write(markWrites(tx.rows, { context, seq }, marks));
 }
 
 /** The header of an unfinished restore. The change feed reports such a context as purged. */
@@ -227,6 +244,7 @@ function finish(tx: Transaction, step: Step, received: Received): Reply {
     listing('expiring', context, expires),
     ...indexWrites(rows, context, indexedConfig(rows, context), config),
   ]);
+  restoreMarks(tx, step);
   tx.setHeader(header);
   tx.setConfig(config);
   if (header.status === 'active') tx.emit(windowEvent(context, header, config, false));

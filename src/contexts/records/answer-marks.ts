@@ -69,13 +69,17 @@ export function markWrites(rows: Rows, answer: Answer, given: readonly string[])
   ];
 }
 
-/** Deletes the marks of the answers from `fromSeq` on. Writes nothing if the context has none. */
-export function unmarkWrites(rows: Rows, context: string, fromSeq = 0): Write[] {
+/** Deletes the marks of some answers, by default of all. Writes nothing if the context has none. */
+export function unmarkWrites(
+  rows: Rows,
+  context: string,
+  isDropped: (seq: number) => boolean = () => true,
+): Write[] {
   const length = Math.min(countOf(rows, context), 1 + RING_ANSWERS);
   if (length === 0) return [];
   const keys = Array.from({ length }, (_, i) => keyOf(i)).filter((key) => {
     const answer = MARKED_ROW.decode(rows.get('marked', context, key));
-    return answer === null || answer.seq >= fromSeq;
+    return answer === null || isDropped(answer.seq);
   });
   const index = new IndexChange(rows);
   for (const key of keys) index.remove(context, key);
@@ -91,9 +95,16 @@ export function markedAnswers(
   rows: Pick<Rows, 'get'>,
   context: string,
 ): Pick<MarkHit, 'mark' | 'seq'>[] {
+  return savedAnswers(rows, context).flatMap(({ seq, marks }) =>
+    marks.map((mark) => ({ mark, seq })),
+  );
+}
+
+/** The answers in the table `marked`, the oldest first. */
+export function savedAnswers(rows: Pick<Rows, 'get'>, context: string) {
   const length = Math.min(countOf(rows, context), 1 + RING_ANSWERS);
   return Array.from({ length }, (_, i) => MARKED_ROW.decode(rows.get('marked', context, keyOf(i))))
-    .flatMap((answer) => answer?.marks.map((mark) => ({ mark, seq: answer.seq })) ?? [])
+    .filter((answer) => answer !== null)
     .toSorted((a, b) => a.seq - b.seq);
 }
 

@@ -19,7 +19,7 @@ import type { NewMessage } from './message.ts';
 import { PAST_ERASURE } from './people/erased-people.ts';
 import { LOG_POINT, SUMMARISE_COMMAND } from './summary.ts';
 import { ERASED_TABLES, IMAGE_TABLES } from './tables.ts';
-import type { RowKey } from './tables.ts';
+import type { RowKey, Table } from './tables.ts';
 import { WINDOW_STATE } from './window-state.ts';
 
 /** Archived marks of one context: each only rises, and never beyond what there is. */
@@ -229,7 +229,8 @@ const COMMANDS = {
     /** Random, so that a repeated last step gets its first answer. */
     run: UINT,
     isFirst: BOOL,
-    rows: list(record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY, value: BYTES })),
+    /** Rows of `marked` come only with `last`, and need CHOICE_FORMAT. */
+    rows: list(record({ table: oneOf<Table>(...ERASED_TABLES, 'marked'), key: ROW_KEY, value: BYTES })),
     /** The rows of the tables header, config and purging; the last one is empty unless messages were being erased. */
     last: nullable(record({ header: BYTES, config: BYTES, erasures: BYTES })),
   }), 'config', BYTES),

@@ -173,6 +173,10 @@ const FIRST_FORMAT = {
   contributions: CHOICE_FORMAT,
   /** A purged header keeps a hash of its owner (people/family.ts), and `erase_copied` and `mark` exist. */
   familyOwners: CHOICE_FORMAT,
+  /** An erasure keeps the marks of all answers that it does not erase (answer-marks.ts). */
+  marksOfKeptAnswers: CHOICE_FORMAT,
+  /** A restore brings back the marks of its context (commands/restore.ts). */
+  restoredMarks: CHOICE_FORMAT,
   /** Fences and the fingerprints of a purge cover fields that the index lacks (metadata-index.ts). */
   erasureByAllFields: CHOICE_FORMAT,
   /** Cuts keep open calls, directives and an agent's task (src/messages/must-keep.ts). */

@@ -17,6 +17,7 @@ import {
   TOMBSTONE,
   user,
 } from '../../support/contexts-fixture.ts';
+import { PURGE, rowsOf, stepOf } from '../models/restores.ts';
 import { begin, end } from './calls.ts';
 
 const NOW = 1_700_000_000_000;
@@ -156,8 +157,58 @@ for (const [name, command] of Object.entries(ERASURES)) {
   }
 }
 
-test('an erasure keeps the marks of the answers before its first message', () => {
+const PARTIAL_ERASURES: Record<string, [Command, left: string[]]> = {
+  'a question': [erase(1), ['c:2', 'c:4', 'c:6!']],
+  'an answer': [erase(4), ['c:2', 'c:6!']],
+  'copied messages': [{ type: 'erase_copied', context: 'c', seqs: [1, 2, 3] }, ['c:4', 'c:6!']],
+  'all after a message': [append([], { rewindTo: 3, erase: true }), ['c:2']],
+  'all messages': [{ type: 'clear', context: 'c' }, []],
+};
+
+for (const [name, [command, left]] of Object.entries(PARTIAL_ERASURES)) {
+  test(`the erasure of ${name} deletes only the marks of erased answers`, () => {
+    const rows = new MemoryRows();
+    for (const mark of 'abc') turn(rows, 'c', mark);
+    run(rows, command);
+    assert.deepEqual(found(rows, ...'abc'), left);
+    run(rows, PURGE);
+    assert.deepEqual(markRows(rows), []);
+  });
+}
+
+test('a restore brings back the marks, and a purge takes them again', () => {
+  const marks = [...'abcdefghijkl'];
+  const saved = new MemoryRows();
+  for (const mark of marks) turn(saved, 'c', mark, `${mark}2`);
+  run(saved, erase(20));
   const rows = new MemoryRows();
+  run(rows, stepOf(saved));
+  assert.deepEqual(found(rows, ...marks, 'l2'), found(saved, ...marks, 'l2'));
+  for (const mark of 'mn') turn(rows, 'c', mark);
+  assert.deepEqual(found(rows, ...'aefn'), ['c:2', 'c:12', 'c:28!']);
+  run(rows, PURGE);
+  assert.deepEqual(markRows(rows), []);
+});
+
+test('a restore takes marks only in its last step, and not in format 11', () => {
+  const saved = new MemoryRows();
+  turn(saved, 'c', 'a');
+  const rows = new MemoryRows();
+  assert.equal(codeOf(rows.run(stepOf(saved, { last: null })).reply), 'invalid_command');
+  rows.format = 11;
+  const { rows: all, ...step } = stepOf(saved);
+  const marked = all.filter(({ table }) => table === 'marked');
+  const empty = new MemoryRows();
+  empty.format = 11;
+  run(empty, put({}));
+  const plain = { ...step, last: stepOf(empty).last };
+  assert.equal(codeOf(rows.run({ ...plain, rows: marked }).reply), 'invalid_command');
+  run(rows, { ...plain, rows: rowsOf(empty) });
+});
+
+test('in format 11, an erasure keeps the marks of the answers before its first message', () => {
+  const rows = new MemoryRows();
+  rows.format = 11;
   for (const mark of 'abc') turn(rows, 'c', mark);
   run(rows, erase(4));
   assert.deepEqual(found(rows, ...'abc'), ['c:2']);
@@ -203,6 +254,6 @@ test('dropping the mark of an old answer keeps the equal marks of other answers'
 test('an erasure deletes the marks of every answer of a full ring', () => {
   const rows = new MemoryRows();
   for (const mark of 'abcdefghi') turn(rows, 'c', mark);
-  run(rows, erase(1));
+  run(rows, append([], { rewindTo: 1, erase: true }));
   assert.deepEqual(markRows(rows), []);
 });

@@ -112,7 +112,7 @@ test('a fork has no marks, and an erasure takes those of its source', async () =
   const { store } = stranger();
   await store.fork('c', { id: 'fork', atSeq: 2, metadata: null });
   await assertFoundEverywhere('a', ['c:2!']);
-  await store.removeMessage('c', { seq: 1, id: '' }, { ifVersion: -1, erase: true });
+  await store.removeMessage('c', { seq: 2, id: '' }, { ifVersion: -1, erase: true });
   await assertFoundEverywhere('a', []);
 });
 

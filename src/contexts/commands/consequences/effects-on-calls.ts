@@ -3,7 +3,7 @@
  *
  *   a call's draft expires or is ended   the call is recorded as lost or stopped
  *   an erasure or a purge                ends the open calls, whose answers may repeat erased text
- *   an erasure or a purge                deletes marks that may hash erased text (answer-marks.ts)
+ *   an erasure or a purge                deletes the marks of erased answers (answer-marks.ts)
  *   an erasure of messages               also erases their copies (copies.ts)
  *   cost rows are deleted                their calls are added to the ledger (ledger.ts)
  *
@@ -51,17 +51,35 @@ export function endOpenCalls(tx: Transaction, { before }: Applied): void {
   }
 }
 
+export function dropMarks(tx: Transaction, applied: Applied): void {
+  if (!hasErased(tx, applied.before)) return;
+  const { rows, context } = tx;
+  const isDropped = tx.has('marksOfKeptAnswers') ? erasedIn(tx) : fromFirstErased(tx, applied);
+  tx.write(unmarkWrites(rows, context, isDropped));
+}
+
 /**
- * A mark hashes no message after its answer, so an edit or an append spares the marks of answers
- * before the first erased message. Other erasures, and earlier formats, delete all marks.
+ * The marks of later answers hash the erased message too, but so do their receipts. They stay,
+ * because without them the chat's next request would be stored whole in an unrelated context.
  */
-export function dropMarks(tx: Transaction, { command, before }: Applied): void {
-  if (!hasErased(tx, before)) return;
+function erasedIn(tx: Transaction): (seq: number) => boolean {
+  if (tx.header?.status === 'purged') return () => true;
+  const pending = tx.erasures.in(tx.rows, tx.context);
+  const isCleared = pending.at(-1)?.sinceVersion === 0;
+  return (seq) =>
+    isCleared || pending.some(({ fromSeq, endSeq }) => fromSeq <= seq && seq < endSeq);
+}
+
+/**
+ * Before `marksOfKeptAnswers`, an edit or an append spares the marks of answers before the first
+ * erased message. Other erasures, and earlier formats, delete all marks.
+ */
+function fromFirstErased(tx: Transaction, { command, before }: Applied): (seq: number) => boolean {
   const { rows, context } = tx;
   const spares = (command.type === 'edit' || command.type === 'append') && tx.has('sparedMarks');
   const added = spares && tx.erasures.in(rows, context).slice(countErasures(before, context));
   const firstSeq = added ? Math.min(...added.map(({ fromSeq }) => fromSeq)) : 0;
-  tx.write(unmarkWrites(rows, context, firstSeq));
+  return (seq) => seq >= firstSeq;
 }
 
 function hasErased(tx: Transaction, since: Snapshot): boolean {
