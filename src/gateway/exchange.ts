@@ -26,7 +26,7 @@ export class Exchange {
   readonly #meter: CallMeter;
   readonly #storeWait: StoreWait;
   readonly #stored: StoredCall;
-  #addsOnlyAnswers = false;
+  #turn: Parameters<typeof leftOutError>[1] = { addsOnlyAnswers: false };
   /** Later attempts are sent with alternating roles. */
   #alternates = false;
 
@@ -49,7 +49,7 @@ export class Exchange {
     const start = await this.#stored.begin();
     if (start.kind === 'replay') return this.#replay(start);
     if (start.kind === 'unstored') this.#cutToBudget();
-    if (start.kind === 'turn') this.#addsOnlyAnswers = start.addsOnlyAnswers;
+    if (start.kind === 'turn') this.#turn = start;
     this.#call.body.wait();
     return this.#answer(start.kind === 'aside' ? start.open.meter : this.#meter, async () => start);
   }
@@ -172,7 +172,7 @@ export class Exchange {
   /** Every attempt of every API leaves here. */
   #send(): Promise<UpstreamAnswer | ApiError> {
     const { protocol, body } = this.#call;
-    const error = leftOutError(this.#call, { addsOnlyAnswers: this.#addsOnlyAnswers });
+    const error = leftOutError(this.#call, this.#turn);
     if (error !== undefined) return Promise.resolve(error);
     return this.#parts.sender.send(this.#call, {
       path: protocol.path,

@@ -20,7 +20,7 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   /** As they are stored, for planning a change. */
   readonly settings: SetSettings;
   /** Absent if a node of 0.5.0 answers. */
-  readonly people?: Pick<Ownership, 'hasAuthors' | 'merges' | 'hadUser'>;
+  readonly people?: Pick<Ownership, 'hasAuthors' | 'merges' | 'hadUser' | 'asker'>;
   /** Only nodes of 0.5.0 read it. */
   readonly hasDefaultBudget?: boolean;
   readonly trigger_ratio?: number;
@@ -86,7 +86,7 @@ export function contextInfo(id: string, config: ContextConfig, header: ContextHe
   const budget = config.givenBudget || config.tokenBudget;
   const fit = fitOf(config);
   const app = appOf(config);
-  const { hasAuthors = false, merges = [], hadUser = false } = config.ownership ?? {};
+  const { hasAuthors = false, merges = [], hadUser = false, asker = '' } = config.ownership ?? {};
   const metadata: JsonObject = JSON.parse(Buffer.from(config.metadataText).toString());
   const family = membershipOf(id, header, config, metadata);
   return {
@@ -96,7 +96,7 @@ export function contextInfo(id: string, config: ContextConfig, header: ContextHe
     model: config.model || null,
     token_budget: budget,
     settings: setSettingsOf(config),
-    people: { hasAuthors, merges, hadUser },
+    people: { hasAuthors, merges, hadUser, asker },
     hasDefaultBudget: settersOf(config).tokenBudget === 'default',
     trigger_ratio: config.triggerRatio,
     ttl_seconds: config.ttlSeconds || null,

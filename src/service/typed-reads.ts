@@ -23,6 +23,7 @@ export interface StoredMessage extends ItemMessage {
   readonly seq: number;
   readonly version: number;
   readonly inserted_at: string;
+  readonly edited_at?: string;
   readonly author?: string;
   /** Only in a page with `all`: the message is no longer current. */
   readonly replaced_at_version?: number;

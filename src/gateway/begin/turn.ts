@@ -61,6 +61,7 @@ export interface OpenTurn
   readonly question: Ending['takeBack'];
   /** The turn has stored no message, or only the model's. */
   readonly addsOnlyAnswers: boolean;
+  readonly outdated?: WritePlan['outdated'];
   readonly budget: number;
   readonly trial?: TrialFit | undefined;
   /** Whether the window has all messages, and fits that budget. */
@@ -164,6 +165,7 @@ export async function beginTurn(
     members: protocol.ownOf(body.fields, { context: plainId(context), seq: firstSeq }),
     question: questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }),
     addsOnlyAnswers: plan.messages.every(isAnswer),
+    outdated: plan.outdated,
     budget: settings.budget,
     trial: settings.trial,
     isWindowWhole: begun.isWindowWhole && begun.usedTokens <= settings.budget,

@@ -101,6 +101,8 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
   readonly unstoredPrompt?: UnstoredPrompt;
   /** The stored message that a plan without messages answers, if others may follow it. */
   readonly askedSeq?: number;
+  /** The indexes of the request's messages that its room no longer has (outdated-history.ts). */
+  readonly outdated?: readonly number[];
 }
 
 /**

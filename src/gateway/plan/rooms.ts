@@ -19,6 +19,7 @@ import {
   planChanges,
   planTurn,
   promptOf,
+  SEARCHED_MAX,
   withinRights,
   withReferencesResolved,
   type LogEnd,
@@ -26,7 +27,9 @@ import {
   type TurnRequest,
   type WritePlan,
 } from './log-changes.ts';
+import { itemsOf } from './history.ts';
 import { kindOfMessage } from './message-kinds.ts';
+import { currentMessages } from './outdated-history.ts';
 import { ownExchanges, ownRequest, type Caller, type OwnRequest } from './own-exchanges.ts';
 import { endsFailure } from './repeated-question.ts';
 import { withTranscripts } from './spoken-answers.ts';
@@ -36,6 +39,8 @@ const MOVED_MAX = 32;
 
 export interface RoomRequest extends TurnRequest {
   readonly people: ContextInfo['people'];
+  /** Outdated messages were taken out, so the model must not get the request as it was sent. */
+  readonly isCorrected?: boolean;
 }
 
 interface Room {
@@ -48,6 +53,33 @@ interface Room {
 
 /** As `planTurn`, for any conversation. */
 export function planCallersTurn(log: LogEnd, request: RoomRequest): Plan {
+  const mayHaveHistory = request.afterSeq === null && request.mode !== 'new';
+  const current =
+    mayHaveHistory && wasShared(request) ? currentMessages(log, request, callerOf(request)) : null;
+  if (current === null) return planCurrentTurn(log, request);
+  if (current === 'readMore') return { kind: 'readMore', count: SEARCHED_MAX };
+  const { messages, outdated } = current;
+  // Without a history, a request that counts as whole would replace all its caller's exchanges.
+  const mode = itemsOf(messages).some(({ isAnswer }) => isAnswer) ? request.mode : 'any';
+  const plan = planCurrentTurn(log, { ...request, messages, mode, isCorrected: true });
+  if (plan.kind !== 'write') return plan;
+  return {
+    ...plan,
+    needsWindow: true,
+    isOwnHistory: false,
+    wholeCount: null,
+    logLength: undefined,
+    outdated,
+  };
+}
+
+/** Whether somebody besides the caller has written, even if those messages are gone. */
+function wasShared({ people, person }: RoomRequest): boolean {
+  const { hasAuthors = false, asker = '' } = people ?? {};
+  return hasAuthors && (asker === '' || ![asker, ''].includes(person));
+}
+
+function planCurrentTurn(log: LogEnd, request: RoomRequest): Plan {
   const room = roomOf(log, request);
   if (room === null) return planTurn(log, request);
   const whole = planChanges(log, room.request);
@@ -78,17 +110,21 @@ export function isCallersSideRequest(log: LogEnd, request: RoomRequest): boolean
   return room === null || isSideRequest({ ...log, messages: room.own }, request);
 }
 
+function callerOf({ person, people }: RoomRequest): Caller {
+  const authorOf = ({ author = '', inserted_at }: StoredMessage): string =>
+    people?.merges.find(({ from, atMs }) => from === author && Date.parse(inserted_at) <= atMs)
+      ?.to ?? author;
+  return { person, authorOf };
+}
+
 /** Null if all messages that were read may be the caller's. */
 function roomOf(log: LogEnd, request: RoomRequest): Room | null {
-  const { person, people: { hasAuthors = false, merges = [] } = {} } = request;
-  const authorOf = ({ author = '', inserted_at }: StoredMessage): string =>
-    merges.find(({ from, atMs }) => from === author && Date.parse(inserted_at) <= atMs)?.to ??
-    author;
+  const { person, people: { hasAuthors = false } = {} } = request;
+  const caller = callerOf(request);
   const isAnothers = (message: StoredMessage) =>
-    message.author !== person && ![person, ''].includes(authorOf(message));
+    message.author !== person && ![person, ''].includes(caller.authorOf(message));
   const hasPosts = hasAuthors && person !== '' && log.messages.some(({ author }) => !author);
   if (!hasPosts && !log.messages.some(isAnothers) && !log.prompt.some(isAnothers)) return null;
-  const caller = { person, authorOf };
   const own = ownExchanges(log.messages, request.messages, caller);
   const keptPrompt = new Set(log.prompt.filter(isAnothers).map(({ seq }) => seq));
   return { log, request: { ...request, keptPrompt }, caller, own };
@@ -181,8 +217,9 @@ function atRoomsEnd(room: Room, plan: WritePlan, part: OwnRequest<unknown>): Wri
   const mayMove = part.asked === undefined || room.caller.authorOf(last) === request.person;
   if (mayMove && request.replacer === null && exchange.length <= MOVED_MAX)
     return withMoved(plan, exchange);
-  if (part.hasHistory && request.afterSeq === null) return { ...inPlace, isOwnHistory: true };
-  // A question without a history is asked again.
+  const isSendable = request.afterSeq === null && request.isCorrected !== true;
+  if (part.hasHistory && isSendable) return { ...inPlace, isOwnHistory: true };
+  // A question without such a history is asked again.
   return first === undefined ? { ...withMoved(plan, exchange), edits: plan.edits } : inPlace;
 }
 

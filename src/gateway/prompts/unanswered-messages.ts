@@ -12,6 +12,7 @@ import { isDirective } from '../../messages/directives.ts';
 import { FILE } from '../../messages/item-keys.ts';
 import { FILE_NOTES, NOTES, SHORTENING_NOTE } from '../../messages/notes.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import type { OpenTurn } from '../begin/turn.ts';
 import type { ModelCall } from '../call.ts';
 import { itemsOf, type Item } from '../plan/history.ts';
 import { promptOf } from '../plan/log-changes.ts';
@@ -29,7 +30,7 @@ const AS_TEXT = [NOTES.orphan, NOTES.later].map(bare);
 /** The error for the program if the chosen prompt lacks such a message. */
 export function leftOutError(
   { protocol, body }: ModelCall,
-  { addsOnlyAnswers }: { readonly addsOnlyAnswers: boolean },
+  { addsOnlyAnswers, outdated }: Pick<OpenTurn, 'addsOnlyAnswers' | 'outdated'>,
 ): ApiError | undefined {
   if (!body.isWhole || !body.isReplaced) return undefined;
   const request = protocol.messagesOf(body);
@@ -39,7 +40,9 @@ export function leftOutError(
   const first = request.length - body.messages.length;
   // A window may have the system prompt in a member of its own.
   const promptEnd = promptOf(request).length;
-  const indexes = unansweredIn(request).filter((index) => index >= promptEnd);
+  const indexes = unansweredIn(request).filter(
+    (index) => index >= promptEnd && !outdated?.includes(index),
+  );
   if (indexes.length === 0 || endsVerbatim(body, indexes.length)) return undefined;
   const messages = splitMessages(body.chosenJson).filter((each) => isReadable(protocol, each));
   const sent = new Sent(messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages }));

@@ -118,6 +118,90 @@ for (const api of APIS) {
   }
 }
 
+const ROOM = ['ada Q1 > A1', 'bob Q2 > A2', 'ada Q3 > A3', 'cy Q4 > A4'];
+const READ = 'Q1 A1 Q2 A2 Q3 A3 Q4 A4';
+const edited = (text: string) => ({ message: messageOf(text) });
+
+/** Turns, the changes of single messages after them, Ada's call, and the texts that the log gains. */
+const OUTDATED: Record<string, [string[], Record<number, object | undefined>, string, string]> = {
+  "another's removed question": [ROOM, { 3: undefined }, `${READ} Q5`, 'Q5'],
+  "another's edited question": [ROOM, { 3: edited('Q2b') }, `${READ} Q5`, 'Q5'],
+  'her own removed question': [ROOM, { 5: undefined }, `${READ} Q5`, 'Q5'],
+  'her own removed answer': [ROOM, { 6: undefined }, `${READ} Q5`, 'Q5'],
+  'her own question, edited by the API': [ROOM, { 5: edited('Q3b') }, `${READ} Q5`, 'Q5'],
+  'a turn that its author has replaced': [
+    [...ROOM, 'cy Q1 A1 Q2 A2 Q3 A3 Q4b > A4b'],
+    {},
+    `${READ} Q5`,
+    'Q5',
+  ],
+  'a removed post after the last answer': [
+    [...ROOM, 'bob P1'],
+    { 9: undefined },
+    `${READ} P1 Q5`,
+    'Q5',
+  ],
+  'a removed post before her question': [
+    ['ada Q1 > A1', 'bob P1', 'ada Q3 > A3'],
+    { 3: undefined },
+    'Q1 A1 P1 Q3 A3 Q5',
+    'Q5',
+  ],
+  'a removed exchange with the same answer as hers': [
+    ['ada Q1 > A1', 'bob Q2 > A1', 'ada Q3 > A1', 'cy Q4 > A1'],
+    { 3: undefined, 4: undefined },
+    'Q1 A1 Q2 A1 Q3 A1 Q4 A1 Q5',
+    'Q5',
+  ],
+  'a removed exchange with the same question as hers': [
+    ['ada Q1 > A1', 'bob Q3 > A2', 'ada Q1 A1 Q3 > A3', 'cy Q4 > A4'],
+    { 3: undefined, 4: undefined },
+    'Q1 A1 Q3 A2 Q3 A3 Q4 A4 Q5',
+    'Q5',
+  ],
+  'nothing that is left': [ROOM, { 3: undefined, 4: undefined }, 'Q2 A2 Q5 Q6', 'Q5 Q6'],
+};
+
+for (const [name, [turns, changes, request, added]] of Object.entries(OUTDATED)) {
+  test(`an outdated history adds only its new turn: ${name}`, async () => {
+    for (const asking of [...APIS.map((api) => ({ api })), WHOLE]) {
+      const { send, take, stored, log } = await play(turns);
+      for (const [seq, body] of Object.entries(changes))
+        await send(body ? 'PUT' : 'DELETE', `/messages/${seq}`, body);
+      const before = await stored();
+      await take(`ada ${request} > A9`, asking);
+      assert.deepEqual((await stored()).slice(0, before.length), before);
+      const texts = (await log()).map((line) => line.replace(/\w*:/, ''));
+      assert.deepEqual(texts.slice(before.length), words(`${added} A9`));
+      assert.equal(prompt(), texts.slice(0, -1).join(' '));
+    }
+  });
+}
+
+test('an outdated history does not bring back the only other member', async () => {
+  const { take, shown } = await play(['ada Q1 > A1', 'dan Q1 A1 Q2 > A2']);
+  await call(`${url}/v1/contexts?purge=true&user=dan`, 'DELETE', undefined, bearer(OPERATOR));
+  await take('ada Q1 A1 Q2 A2 Q3 > A3');
+  await take('ada Q1 A1 Q2 A2 Q3 A3 Q4 > A4');
+  assert.equal(prompt(), 'Q1 A1 Q3 A3 Q4');
+  assert.equal(await shown(), `ada:Q1 ada:A1 ${HERS} ada:Q4 ada:A4`);
+});
+
+test("an outdated history still edits its caller's messages", async () => {
+  const { take, shown } = await play([...ROOM, 'cy Q1 A1 Q2 A2 Q3 A3 Q4b > A4b']);
+  const others = 'ada:Q1 ada:A1 bob:Q2 bob:A2 cy:Q4b cy:A4b';
+  await take('ada Q1 A1 Q2 A2 Q3b A3 Q4 A4 Q5 > A5');
+  assert.equal(await shown(), `${others} ada:Q3b ada:A3 ada:Q5 ada:A5`);
+  await take('ada Q1 A1 Q2 A2 Q3b A3b Q4 A4 Q5b > A6');
+  assert.equal(await shown(), `${others} ada:Q3b ada:A3b ada:Q5b ada:A6`);
+});
+
+test("a chat's only user returns to a turn that she has replaced", async () => {
+  const turns = ['- S1', 'ada Q1 > A1', 'ada Q1 A1 Q2 > A2', 'ada Q1 A1 Q2b > A3'];
+  const { shown } = await play([...turns, 'ada Q1 A1 Q2 A2 Q4 > A4']);
+  assert.equal(await shown(), ':S1 ada:Q1 ada:A1 ada:Q2 ada:A2 ada:Q4 ada:A4');
+});
+
 test("whole histories store each member's first question, but no title request", async () => {
   const turns = [...OPENING, 'bob Q9 > A9', 'bob Q1 A1 Q2 A2 Q4 > A4'];
   assert.equal(await (await play(turns, WHOLE)).shown(), `${ALL} bob:Q4 bob:A4`);
