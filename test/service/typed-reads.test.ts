@@ -49,7 +49,7 @@ test('a context and its drafts have the values of their JSON', async () => {
   assert.equal(info.hasDefaultBudget, true);
   assert.deepEqual(await reads.remote.info(ID, 'linearizable'), info);
   assert.deepEqual(await reads.earlier.info(ID, 'linearizable'), info);
-  const { settings: _settings, hasDefaultBudget: _flag, ...shown } = info;
+  const { settings: _settings, hasDefaultBudget: _flag, people: _people, ...shown } = info;
   const { body } = await (
     await mesh.leader(groupOf(ID))
   ).store.reads.read(ID, { verb: 'get' }, 'linearizable');
