@@ -4,7 +4,7 @@
 export * from './records/index.ts';
 export { apply, applyEntry } from './commands/apply.ts';
 export { hasContent } from './commands/table.ts';
-export { familyFieldsOf, membershipOf, ROOT_FIELD, rootIn, SOUGHT_FIELD, STRAY_FIELD, type Membership } from './records/people/family.ts';
+export { familyFieldsOf, membershipOf, ownerHashOf, ROOM_HASH, ROOT_FIELD, rootIn, SOUGHT_FIELD, STRAY_FIELD, type Membership } from './records/people/family.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';
 export type { CostCursor, CostsQuery } from './window/costs.ts';

@@ -7,14 +7,16 @@
  */
 import { ApiError, nullIfUnreadable, nullOn } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
+import { LruCache } from '../base/lru-cache.ts';
 import { slices } from '../base/time-slices.ts';
 import { invalid } from '../base/validation.ts';
+import { plainId, STRAY_FIELD } from '../contexts/index.ts';
 import type { MessageName } from '../ingest/index.ts';
 import type { ContextInfo } from '../queries/index.ts';
 import type { ContextService, Written } from '../service/index.ts';
 import { Family, type Extent, type FamilyParts, type Member } from './members.ts';
-import { addEntry, Originals, type Entry } from './same-message.ts';
-import { linkStrays } from './strays.ts';
+import { addEntry, likelyCopyIn, Originals, type Entry } from './same-message.ts';
+import { findStrays, linkStrays } from './strays.ts';
 
 /** Each reads all groups, as a listing does. */
 const QUEUE = {
@@ -25,9 +27,9 @@ const QUEUE = {
   waitingPerClient: 1024,
 };
 const PAGE_MESSAGES = 256;
+const SETTLED_MAX = 10_000;
 
 interface Caller extends Extent {
-  readonly client: ClientName;
   /** The error for a caller who may not erase all members. `remark` says what has happened. */
   readonly forbidden: (remark: string) => ApiError;
 }
@@ -42,6 +44,8 @@ interface MessageErasure<T> {
   readonly targetsIn: (log: readonly Entry[]) => Entry[];
   /** The caller's command has `if_version`, so nothing else may change its context first. */
   readonly isConditional: boolean;
+  /** Fail if the message is erased already, and a member still seems to have it. */
+  readonly checksErased?: boolean;
   readonly run: (targets: readonly Entry[]) => Promise<T>;
 }
 
@@ -59,6 +63,8 @@ const isGone = nullOn('context_not_found', 'context_purged');
 export class FamilyEraser {
   readonly #parts: FamilyParts;
   readonly #queue = new FairQueue(QUEUE);
+  /** By context: the version of its last erasure that was found complete in the whole family. */
+  readonly #settled = new LruCache<number>(SETTLED_MAX, () => 1);
 
   constructor(parts: FamilyParts) {
     this.#parts = parts;
@@ -67,8 +73,11 @@ export class FamilyEraser {
   async purge(id: string, caller: Caller): Promise<Progress> {
     const { store } = this.#parts;
     // First, because the purge deletes the marks that a stray has.
-    if (caller.family !== false && store.erasesFamilies) await this.#linked(id, caller);
+    let failure: ApiError | undefined;
+    if (caller.family !== false && store.erasesFamilies)
+      await this.#linked(id, caller, (error) => (failure = error));
     const named = await store.purge(id);
+    if (failure !== undefined) throw new ApiError(failure.code, UNSEARCHED, { outcome: 'unknown' });
     const family = new Family(this.#parts, { id, ...named }, caller);
     if (family.isAlone) return named;
     return this.#queue.run(caller.client, async () => {
@@ -79,13 +88,10 @@ export class FamilyEraser {
         return member.info !== null || reply?.isNew === true;
       };
       // The last call sets a fence too, because the first may have failed before its own.
-      const members = await family.sweep(purge, named.isNew === true || named.complete);
+      const needsFence = named.isNew === true || named.complete;
+      const members = await family.sweep(purge, needsFence, { withExpired: true });
       if (members.hasUncovered) throw caller.forbidden(PARTLY);
-      const mayBeComplete = named.complete && pending.size === 0 && !members.isPurging;
-      const isExpiring =
-        (mayBeComplete || named.isNew === true) &&
-        (await family.members({ withExpired: true })).isPurging;
-      return { complete: mayBeComplete && !isExpiring };
+      return { complete: named.complete && pending.size === 0 && !members.isPurging };
     });
   }
 
@@ -101,7 +107,8 @@ export class FamilyEraser {
       return { complete: complete && !(await isErasing(family)) };
     }
     return this.#queue.run(caller.client, async () => {
-      if ((await family.members()).hasUncovered) throw caller.forbidden(NOT_AT_ALL);
+      const first = await family.members();
+      if (first.hasUncovered) throw caller.forbidden(NOT_AT_ALL);
       const seen = new Set<string>();
       const clear = async (member: Member): Promise<boolean> => {
         if (seen.has(member.id)) return false;
@@ -113,7 +120,7 @@ export class FamilyEraser {
         const reply = await store.clear(member.id).catch(isGone);
         return reply?.complete === false && member.info.erasing !== true;
       };
-      await family.sweep(clear, false);
+      await family.sweep(clear, false, { first });
       const { complete } = await store.clear(id, ifVersion);
       await family.sweep(clear, !complete && info.erasing !== true);
       return { complete: complete && !(await isErasing(family)) };
@@ -128,7 +135,7 @@ export class FamilyEraser {
   ): Promise<{ body: string }> {
     const erase = (message: MessageName) =>
       this.#parts.store.removeMessage(id, message, { ifVersion, erase: true });
-    const chat = await this.#chatOf(id, caller);
+    const chat = await this.#chatOf(id, { ...caller, isOfMessages: true });
     const isConditional = ifVersion !== -1;
     if (chat === null || (isConditional && ifVersion !== chat.info.version)) return erase(name);
     const isNamed = (entry: Entry): boolean =>
@@ -138,6 +145,7 @@ export class FamilyEraser {
     return this.#eraseMessages(chat, caller, {
       targetsIn: (log) => log.filter(isNamed),
       isConditional,
+      checksErased: caller.family === true,
       run: ([target]) => erase(target === undefined ? name : { seq: target.seq, id: '' }),
     });
   }
@@ -150,26 +158,26 @@ export class FamilyEraser {
   ): Promise<Written> {
     const { store } = this.#parts;
     const run = () => store.rewind(id, body, { ...options, erase: true }, caller.client);
-    const chat = await this.#chatOf(id, caller);
+    const chat = await this.#chatOf(id, { ...caller, isOfMessages: true });
     const rewind = chat && (await store.checkRewind(id, body, options, caller.client));
     if (chat === null || rewind === null) return run();
     return this.#eraseMessages(chat, caller, {
-      targetsIn: (log) => log.filter(({ seq }) => seq > rewind.toSeq),
+      targetsIn: (log) =>
+        takesUsedId(rewind, log) ? [] : log.filter(({ seq }) => seq > rewind.toSeq),
       isConditional: rewind.isConditional,
       run,
     });
   }
 
-  /** Whether another member with the context's owner is being erased. True if that is not known. */
-  async isErasingElsewhere(id: string): Promise<boolean> {
-    const check = async () => {
+  /** Whether another member is being erased. `version`: that of the context's own last erasure. */
+  async isErasingElsewhere(id: string, version: number, client: ClientName): Promise<boolean> {
+    if (this.#settled.get(id) === version) return false;
+    return this.#queue.run(client, async () => {
       const { family } = await this.#parts.store.typed.info(id, 'linearizable');
-      const extent = { family: null, covers: () => true };
-      return isErasing(new Family(this.#parts, { id, ...family }, extent));
-    };
-    return check().catch((error: unknown) => {
-      if (error instanceof ApiError) return true;
-      throw error;
+      const extent = { client, family: null, covers: () => true, isOfMessages: true };
+      const isPending = await isErasing(new Family(this.#parts, { id, ...family }, extent));
+      if (!isPending) this.#settled.keep(id, version);
+      return isPending;
     });
   }
 
@@ -189,14 +197,25 @@ export class FamilyEraser {
     return { id, info, family: new Family(this.#parts, { id, ...info.family }, caller) };
   }
 
-  /** The context, once all its copies name their family. */
-  async #linked(id: string, caller: Caller): Promise<ContextInfo | null> {
+  /** The context, once all its copies name their family. `onUnsearched` takes a failed search. */
+  async #linked(
+    id: string,
+    caller: Caller,
+    onUnsearched?: (error: ApiError) => void,
+  ): Promise<ContextInfo | null> {
     const read = () => this.#parts.store.typed.info(id, 'linearizable').catch(isGone);
     const info = await read();
     if (info?.family === undefined || caller.family === false) return info;
-    const hasLinked = await this.#queue.run(caller.client, () =>
-      linkStrays(this.#parts, { id, info }),
-    );
+    const hasLinked = await this.#queue.run(caller.client, async () => {
+      const strays = await findStrays(this.#parts, id).catch((error: unknown) => {
+        // Only a stray's own metadata leads to its family.
+        const isNeeded = onUnsearched === undefined || STRAY_FIELD in info.metadata;
+        if (isNeeded || !(error instanceof ApiError)) throw error;
+        onUnsearched(error);
+        return [];
+      });
+      return linkStrays(this.#parts, { id, info }, strays);
+    });
     return hasLinked ? read() : info;
   }
 
@@ -204,7 +223,8 @@ export class FamilyEraser {
     const { store } = this.#parts;
     const { id, family } = chat;
     return this.#queue.run(caller.client, async () => {
-      const { others, hasUncovered } = await family.members();
+      const first = await family.members();
+      const { others, hasUncovered } = first;
       if (hasUncovered) throw caller.forbidden(NOT_AT_ALL);
       const reading = this.#logOf(id, caller.client);
       // With family=false, an archive that is down or has lost messages must not stop an erasure.
@@ -220,13 +240,16 @@ export class FamilyEraser {
         originals.copiesIn(own);
         logs.set(member.id, own);
       }
+      if (erasure.checksErased === true) assertNoneLeft(log, targets, logs);
+      // The erasure of a message that was removed before makes no new version.
+      this.#settled.delete(id);
       const erase = this.#copyEraser(originals, logs, caller.client);
-      if (others.length > 0) await family.sweep(erase, false);
+      await family.sweep(erase, false, { first });
       const own = originals.seqsIn(log);
       if (!erasure.isConditional) await store.eraseCopied(id, own);
       const result = await erasure.run(targets);
       if (erasure.isConditional) await store.eraseCopied(id, own);
-      await family.sweep(erase, true);
+      await family.sweep(erase, true, { first });
       return result;
     });
   }
@@ -272,6 +295,37 @@ export class FamilyEraser {
 const PARTLY = 'does not cover the whole family, so only some of its contexts are being erased';
 const NOT_AT_ALL =
   'does not cover the whole family, so nothing was erased. Add family=false to erase only in this context';
+
+const UNSEARCHED =
+  'This context is being erased, but the search for its copies has failed. Repeat the call.';
+
+/** Whether the rewind will be refused, because a new message's id is not free. */
+function takesUsedId(
+  { toSeq, ids }: { readonly toSeq: number; readonly ids: readonly string[] },
+  log: readonly Entry[],
+): boolean {
+  const taken = new Set(ids);
+  const stays = ({ seq, removedAt }: Entry) => seq <= toSeq && removedAt === undefined;
+  return taken.size < ids.length || log.some((entry) => stays(entry) && taken.has(entry.id ?? ''));
+}
+
+/** An erased message has no content by which to erase its copies. Throws ApiError conflict. */
+function assertNoneLeft(
+  log: readonly Entry[],
+  targets: readonly Entry[],
+  logs: ReadonlyMap<string, readonly Entry[]>,
+): void {
+  for (const erased of targets.filter(({ contents }) => contents.length === 0)) {
+    for (const [id, other] of logs) {
+      const copy = likelyCopyIn(other, { log, erased });
+      if (copy === undefined) continue;
+      throw new ApiError(
+        'conflict',
+        `This message is erased already, so its copies cannot be recognised. Message ${copy.seq} of context ${JSON.stringify(plainId(id))} seems to be one. Nothing was applied. Read it, and erase it there.`,
+      );
+    }
+  }
+}
 
 async function isErasing(family: Family): Promise<boolean> {
   const { others, isPurging } = await family.members();

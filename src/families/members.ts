@@ -1,14 +1,17 @@
 /** Finds the members of a family that an erasure covers, and keeps late copies from joining it. */
 import { ApiError, nullOn } from '../base/errors.ts';
+import type { ClientName } from '../base/fair-queue.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { invalid } from '../base/validation.ts';
 import type { BulkEraser } from '../catalog/index.ts';
 import { metadataTerm, plainId, ROOT_FIELD, storedId, tenantOf } from '../contexts/index.ts';
-import type { Membership } from '../contexts/index.ts';
+import { ownerHashOf, ROOM_HASH, type Membership } from '../contexts/index.ts';
 import type { ContextInfo } from '../queries/index.ts';
 import type { ContextService } from '../service/index.ts';
 
 const AT_ONCE = 16;
+/** Messages searched for a chat's first speaker. */
+const OPENING_MESSAGES = 16;
 /** Each round is followed by a fence, so only requests that began later can need a further one. */
 const ROUNDS_MAX = 8;
 
@@ -19,10 +22,13 @@ export interface FamilyParts {
 
 /** How far a caller's erasure reaches. */
 export interface Extent {
+  readonly client: ClientName;
   /** True: all members. False: none. Null: those with the same owner. */
   readonly family: boolean | null;
   /** Whether the caller may erase the context with this id, which has no tenant in it. */
   readonly covers: (id: string) => boolean;
+  /** The erasure takes only copies of given messages, so it harms nobody else in a room. */
+  readonly isOfMessages?: boolean;
 }
 
 export interface Member {
@@ -74,8 +80,8 @@ export class Family {
     const all: Member[] = [];
     await inTurns([...ids], AT_ONCE, async (id) => {
       const info = await store.typed.info(id, 'linearizable').catch(nullOn('context_not_found'));
-      if (info === null || id === root ? this.#hasOwnerOf(info) : this.#hasCopy(info))
-        all.push({ id, info });
+      const isMember = info === null || id === root || this.#namesRoot(info);
+      if (isMember && (await this.#reaches({ id, info }))) all.push({ id, info });
     });
     const others = all.filter(({ id }) => this.#extent.covers(plainId(id)));
     const hasUncovered = all.some(
@@ -90,11 +96,17 @@ export class Family {
    * something, and the members are listed again. Resolves to the last list.
    *
    * `erase` resolves to true if it has erased something. `hasErased`: the caller has just done so.
+   * `first`: a list that the caller has already. `withExpired`: for the lists after a fence.
    */
-  async sweep(erase: (member: Member) => Promise<boolean>, hasErased: boolean): Promise<Members> {
+  async sweep(
+    erase: (member: Member) => Promise<boolean>,
+    hasErased: boolean,
+    { first, withExpired = false }: { first?: Members; withExpired?: boolean } = {},
+  ): Promise<Members> {
     let needsFence = hasErased;
     for (let round = 0; round < ROUNDS_MAX; round++) {
-      const members = await this.members();
+      const members =
+        round === 0 ? (first ?? (await this.members())) : await this.members({ withExpired });
       await inTurns(members.others, AT_ONCE, async (member) => {
         if (await erase(member)) needsFence = true;
       });
@@ -116,15 +128,26 @@ export class Family {
       await this.#parts.eraser.fence(tenantOf(this.#named.id), filter);
   }
 
-  #hasCopy(info: ContextInfo): boolean {
+  #namesRoot(info: ContextInfo): boolean {
     // Nodes of 0.5.0 tell no membership.
-    const namesRoot = info.family?.root === this.#root || !this.#parts.store.erasesFamilies;
-    return namesRoot && this.#hasOwnerOf(info);
+    return info.family?.root === this.#root || !this.#parts.store.erasesFamilies;
   }
 
-  #hasOwnerOf(info: ContextInfo | null): boolean {
+  async #reaches({ id, info }: Member): Promise<boolean> {
     if (info === null || this.#extent.family === true) return true;
-    return info.family?.ownerHash === this.#named.ownerHash;
+    const [own, other] = [this.#named.ownerHash, info.family?.ownerHash];
+    if (other === undefined) return false;
+    if (own !== ROOM_HASH && other !== ROOM_HASH) return own === other;
+    if (this.#extent.isOfMessages === true) return true;
+    if (other === ROOM_HASH) return false;
+    // A room has no owner. A copy is of the person whose chat it was if nobody else speaks first.
+    const range = { fromSeq: 1, limit: OPENING_MESSAGES, files: 'links' } as const;
+    const reading = { freshness: 'linearizable', client: this.#extent.client } as const;
+    const page = await this.#parts.store.typed
+      .page(id, range, reading)
+      .catch(nullOn('context_not_found'));
+    const speaker = page?.messages.find(({ author }) => author !== undefined)?.author;
+    return speaker === undefined || ownerHashOf(this.#root, speaker) === other;
   }
 
   /** Null if the index cannot have the root's id. The store never chooses such a long one. */

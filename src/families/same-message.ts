@@ -7,6 +7,7 @@
  *   copy          Yes A2 [Yes] B3        it follows A2, while the other "Yes" precedes A2
  */
 import { hash } from 'node:crypto';
+import { isObject, type JsonObject } from '../base/json.ts';
 import { itemKey } from '../messages/item-keys.ts';
 import { speakerNamed } from '../messages/roles.ts';
 import { valueKey } from '../messages/turns.ts';
@@ -16,13 +17,17 @@ import type { StoredMessage } from '../service/index.ts';
 /** A shorter text may recur by chance, so it counts as a copy only beside an equal neighbour. */
 const TELLING_CHARS = 13;
 const DIGEST_CHARS = 22;
+/** Each context has its own link to a stored file. The group identifies the file. */
+const LINK = /\/v1\/contexts\/[^"/]+\/attachments\/(\w+)/g;
 
 /** A message without its text, so that the logs of a whole family fit into memory. */
 export interface Entry {
   readonly seq: number;
-  readonly id: string | undefined;
+  /** That of its newest content. */
+  id: string | undefined;
   readonly insertedAt: string;
   readonly version: number;
+  readonly tokens: number | undefined;
   /** The version that removed it; undefined while it is current. */
   removedAt: number | undefined;
   /** A digest of each content that it has had, oldest first. None if it is erased. */
@@ -38,19 +43,52 @@ export function addEntry(log: Entry[], message: StoredMessage): void {
   const { seq, id, version, role, parts } = message;
   let entry = log.at(-1);
   if (entry?.seq !== seq) {
-    const fixed = { seq, id, version, insertedAt: message.inserted_at };
+    const fixed = {
+      seq,
+      id,
+      version,
+      insertedAt: message.inserted_at,
+      tokens: message.token_count,
+    };
     const speaker = speakerNamed(role);
     entry = { ...fixed, speaker, removedAt: 0, contents: [], isShort: true, isSummary: false };
     log.push(entry);
   }
+  entry.id = id;
   entry.removedAt = message.replaced_at_version;
   if (message.erased === true) return;
-  const keys = itemsOfMessage(message, { isPlain: true }).map(itemKey);
+  const items = itemsOfMessage(message, { isPlain: true });
   // Reasoning has no key.
-  const text = keys.join('\n') || valueKey(parts);
-  entry.contents.push(hash('sha256', text, 'base64url').slice(0, DIGEST_CHARS));
+  const text = items.map(itemKey).join('\n') || valueKey(parts).replace(LINK, '$1');
+  entry.contents.push(hash('sha256', text + filesIn(items), 'base64url').slice(0, DIGEST_CHARS));
   entry.isShort &&= text.replace(/^\w+: /, '').length < TELLING_CHARS;
   entry.isSummary ||= parts.some(({ type }) => type === 'compaction');
+}
+
+/** What tells the files of the items apart, which their keys leave out. */
+function filesIn(items: readonly JsonObject[]): string {
+  const parts = items.flatMap(({ content, output }) => [content, output].flat());
+  const files = parts.filter((part) => isObject(part) && !('text' in part || 'refusal' in part));
+  const linked = Array.from(valueKey(parts.filter(Boolean)).matchAll(LINK), ([, file]) => file);
+  return [...files.map(valueKey), ...linked].join().replace(LINK, '$1');
+}
+
+/**
+ * A message of another log that seems to repeat an erased one: the named log lacks it, and it has
+ * the same token count, and the same time or the same neighbours.
+ */
+export function likelyCopyIn(
+  other: readonly Entry[],
+  { log, erased }: { readonly log: readonly Entry[]; readonly erased: Entry },
+): Entry | undefined {
+  const kept = new Set(log.flatMap(({ contents }) => contents));
+  const neighbours = (entries: readonly Entry[], i: number) =>
+    [entries[i - 1], entries[i + 1]].map((entry) => entry?.contents.at(-1) ?? '').join();
+  const around = neighbours(log, log.indexOf(erased));
+  return other.find(({ contents, tokens, insertedAt }, i) => {
+    if (tokens !== erased.tokens || contents.every((content) => kept.has(content))) return false;
+    return insertedAt === erased.insertedAt || (around !== ',' && neighbours(other, i) === around);
+  });
 }
 
 /** The messages that a caller erases in one context, the named one. */

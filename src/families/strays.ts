@@ -16,18 +16,28 @@ interface Chat {
   readonly info: ContextInfo;
 }
 
-const ALL = { family: true, covers: () => true };
+const ALL = { client: () => '', family: true, covers: () => true };
 const isGone = nullOn('context_not_found', 'context_purged', 'context_tombstoned');
 
-/** Links the strays that may be of this chat, and returns whether there were any. Throws ApiError. */
-export async function linkStrays(parts: FamilyParts, chat: Chat): Promise<boolean> {
-  const tenant = tenantOf(chat.id);
+/** The ids of all strays in the tenant of this context. Throws ApiError. */
+export async function findStrays({ eraser }: FamilyParts, id: string): Promise<readonly string[]> {
+  const tenant = tenantOf(id);
   const terms = [storedId(tenant, metadataTerm(STRAY_FIELD, 'true') ?? '')];
-  const { ids } = await parts.eraser.find(tenant, { prefix: storedId(tenant, ''), terms });
+  return (await eraser.find(tenant, { prefix: storedId(tenant, ''), terms })).ids;
+}
+
+/** Links the strays that may be of this chat, and returns whether there were any. Throws ApiError. */
+export async function linkStrays(
+  parts: FamilyParts,
+  chat: Chat,
+  ids: readonly string[],
+): Promise<boolean> {
   let hasLinked = false;
   for (const id of ids) {
     const info = await parts.store.typed.info(id, 'linearizable').catch(isGone);
     if (info === null || scopeOf(info) !== scopeOf(chat.info)) continue;
+    // A program may have given it a stray's metadata.
+    if (info.metadata[COPY_FIELD] !== plainId(id)) continue;
     await link(parts, { id, info });
     hasLinked = true;
   }
@@ -37,7 +47,7 @@ export async function linkStrays(parts: FamilyParts, chat: Chat): Promise<boolea
 async function link(parts: FamilyParts, stray: Chat): Promise<void> {
   const { store } = parts;
   const root = await originalOf(parts, stray);
-  const fields = root === undefined ? {} : { [ROOT_FIELD]: root, [COPY_FIELD]: true };
+  const fields = root === undefined ? {} : { [ROOT_FIELD]: root };
   const family = new Family(parts, { id: stray.id, ...stray.info.family }, ALL);
   const { others } = root === undefined ? { others: [] } : await family.members();
   for (const { id } of others) await store.patchMetadata(id, fields).catch(isGone);

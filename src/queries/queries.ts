@@ -198,8 +198,8 @@ export interface ReadResult {
   readonly hasNewMarks?: boolean;
   /** Reads of a window and its explanation: the body is empty, and the read must be repeated with these passages. */
   readonly needs?: RecallNeed;
-  /** Reads of a context: its own erasures are complete, but those of its copies may not be. */
-  readonly mayAwaitFamily?: boolean;
+  /** Reads of a context: the version of its last erasure, if that is complete here, but maybe not in its copies. */
+  readonly familyErasure?: number;
   /** With asValue, in place of the body. */
   readonly info?: ContextInfo;
   readonly times?: ChangeTimes;

@@ -46,7 +46,7 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
     case 'get':
       if (verb.writer !== undefined) return { ...NO_ANSWER, hasWritten: hasWritten(readAuthor(rows, id, verb.writer)) };
       if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(id, config, header), ...(verb.withTimes === true && { times: changeTimes(log) }) };
-      return { ...plain(contextJson(log, config, verb)), ...(mayAwaitFamily(log, config) && { mayAwaitFamily: true }) };
+      return { ...plain(contextJson(log, config, verb)), ...(mayAwaitFamily(log, config) && { familyErasure: header.erasedVersion }) };
     case 'settings':
       return plain(encodeSettings(config, header.configRevision));
     case 'tail':

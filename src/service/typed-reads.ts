@@ -24,6 +24,7 @@ export interface StoredMessage extends ItemMessage {
   readonly version: number;
   readonly inserted_at: string;
   readonly edited_at?: string;
+  readonly token_count?: number;
   readonly author?: string;
   /** Only in a page with `all`: the message is no longer current. */
   readonly replaced_at_version?: number;

@@ -4,7 +4,7 @@ import type { MessageRow } from './message.ts';
 
 /**
  * Metadata field that the gateway sets to true on a message that it has already stored elsewhere,
- * and on a context that it makes for a family (people/family.ts).
+ * and to its id on a context that it makes for a family (people/family.ts).
  */
 export const COPY_FIELD = 'fastpaca_copy';
 

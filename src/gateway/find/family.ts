@@ -2,8 +2,10 @@
  * Families of contexts (src/contexts/records/people/family.ts): how a copy joins one, and when a request
  * that matches a conversation is another chat.
  */
+import type { JsonObject } from '../../base/json.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { COPY_FIELD, plainId, ROOT_FIELD } from '../../contexts/index.ts';
+import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage } from '../../service/index.ts';
 import { receiptOf } from '../end/receipt.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
@@ -18,16 +20,38 @@ export const NEAR_MESSAGES = 64;
 /** Limits of an opening that has made-up exchanges (`isOpening`). */
 const MADE_UP_MAX = 3;
 const GREETING_CHARS_MAX = 12;
+/** The longest question that visitors may share by chance. */
+const COMMON_CHARS_MAX = 20;
 
-/** The metadata by which a copy of this conversation joins its family. */
-export function familyOf({ conversation, info }: Omit<Found, 'log'>) {
-  const { [ROOT_FIELD]: named, [COPY_FIELD]: label } = info?.metadata ?? {};
-  const root = info?.family === undefined ? named : info.family.root;
-  if (typeof root !== 'string')
-    return { [ROOT_FIELD]: plainId(conversation.context), [COPY_FIELD]: true };
-  // A source that an earlier release has put into the family may be a stranger there.
-  const isTrusted = label === true || info?.family?.ownerHash !== undefined;
-  return { [ROOT_FIELD]: root, ...(isTrusted && { [COPY_FIELD]: true }) };
+/** The family that a copy joins. */
+export interface Kin {
+  readonly root: string;
+  /** False if the copy may be a stranger's chat, which an erasure covers only with family=true. */
+  readonly isTrusted: boolean;
+}
+
+export function familyOf({ conversation, info }: Omit<Found, 'log'>): Kin {
+  const id = plainId(conversation.context);
+  const { [ROOT_FIELD]: named, [COPY_FIELD]: label = id } = info?.metadata ?? {};
+  // Nodes of 0.5.0 tell no membership.
+  const root = info?.family === undefined && label === id ? named : info?.family?.root;
+  if (typeof root !== 'string') return { root: id, isTrusted: true };
+  const isTrusted = info?.metadata[COPY_FIELD] === id || info?.family?.ownerHash !== undefined;
+  return { root, isTrusted };
+}
+
+/** The metadata by which the context `id` joins the family. */
+export function fieldsOf({ root, isTrusted }: Kin, id: string) {
+  return { [ROOT_FIELD]: root, ...(isTrusted && { [COPY_FIELD]: plainId(id) }) };
+}
+
+/** Whether any visitor may have this history: it has only short questions, without a number or an address. */
+export function mayBeAnybodys(history: readonly ItemMessage[]): boolean {
+  const isCommon = ({ text }: JsonObject) =>
+    typeof text === 'string' && text.length <= COMMON_CHARS_MAX && !/[\p{N}@]/u.test(text);
+  return history.every(({ role, parts }) =>
+    role === 'user' ? parts.every(isCommon) : parts.every(({ type }) => type !== 'compaction'),
+  );
 }
 
 /** As `familyOf`; undefined unless all the contexts belong to one family. */
@@ -37,14 +61,20 @@ export async function commonFamily({ parts, call }: RunningCall, contexts: reado
     return familyOf({ conversation, info: await conversation.info() });
   });
   const families = await Promise.all(reads);
-  const roots = new Set(families.map((family) => family[ROOT_FIELD]));
+  const roots = new Set(families.map((family) => family.root));
   return roots.size === 1 ? families[0] : undefined;
 }
 
-export async function fork(running: RunningCall, source: Found, to: { id: string; atSeq: number }) {
+export async function fork(
+  running: RunningCall,
+  source: Found,
+  to: { id: string; atSeq: number },
+  family = familyOf(source),
+) {
   const { parts, call, abort } = running;
   const { context } = source.conversation;
-  const metadata = JSON.stringify({ ...source.info?.metadata, ...familyOf(source) });
+  const { [COPY_FIELD]: _label, ...inherited } = source.info?.metadata ?? {};
+  const metadata = JSON.stringify({ ...inherited, ...fieldsOf(family, to.id) });
   const request = { ...to, metadata, isCopy: true } as const;
   await assertWaiting(call, abort.signal);
   const copy = () => parts.store.fork(context, request, call.client, call.from);

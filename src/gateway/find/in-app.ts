@@ -27,7 +27,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { nullIfRefused, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
-import { plainId, SOUGHT_FIELD, STRAY_FIELD } from '../../contexts/index.ts';
+import { COPY_FIELD, plainId, SOUGHT_FIELD, STRAY_FIELD } from '../../contexts/index.ts';
 import type { Consistency } from '../../queries/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { receiptOf } from '../end/receipt.ts';
@@ -48,7 +48,8 @@ import {
 } from './match-conversation.ts';
 import { AppScope, type Anchored } from './app-scope.ts';
 import { summarisedIn } from './compacted.ts';
-import { commonFamily, familyOf, fork, NEAR_MESSAGES, sharesOnlyOpening } from './family.ts';
+import { commonFamily, familyOf, fieldsOf, fork, mayBeAnybodys, type Kin } from './family.ts';
+import { NEAR_MESSAGES, sharesOnlyOpening } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { isPlainTurn } from './plain-turn.ts';
@@ -69,7 +70,7 @@ export class AppSearch {
   readonly #hasher: HistoryHasher;
   readonly #scope: AppScope;
   /** The family of the conversation that the request has matched, but may fail to continue. */
-  #family: ReturnType<typeof familyOf> | undefined;
+  #family: Kin | undefined;
 
   /** Throws ApiError invalid_request. */
   constructor(running: RunningCall, app: App) {
@@ -190,7 +191,7 @@ export class AppSearch {
       if (earlier !== null) return yield earlier;
       if (found.log.messages.at(-1) !== found.last) continue;
       if (await this.#mayBeStranger(found)) continue;
-      this.#family = familyOf(found);
+      this.#family = this.#familyAt(found);
       const plan = planAfter(found.log, this.#requestIn(found));
       if (plan.kind === 'write') yield this.#turnIn(found, plan);
     }
@@ -213,7 +214,7 @@ export class AppSearch {
         return yield this.#newConversation(
           withTranscripts(found.log.messages, this.#messagesFor(null)),
         );
-      this.#family = familyOf(found);
+      this.#family = this.#familyAt(found);
       const request = this.#requestIn(found);
       const drafts = await found.conversation.openDrafts();
       if (isBusy(drafts, this.#call, found.info) || tries > TRIES_MAX)
@@ -232,6 +233,16 @@ export class AppSearch {
   get #ownAnswers() {
     const { answers } = this.#hasher;
     return this.#isAnonymous ? answers.slice(0, -1) : answers;
+  }
+
+  #familyAt(found: Anchored): Kin {
+    return this.#sharing(familyOf(found), found.anchor.answer.end);
+  }
+
+  /** The family for a copy that shares the request's messages before `end` with it. */
+  #sharing(family: Kin, end: number | undefined): Kin {
+    const mayBeStranger = this.#isAnonymous && mayBeAnybodys(this.#messages.slice(0, end));
+    return mayBeStranger ? { ...family, isTrusted: false } : family;
   }
 
   async #mayBeStranger(found: Anchored): Promise<boolean> {
@@ -282,7 +293,7 @@ export class AppSearch {
   async #fork(found: Anchored, atSeq: number) {
     const { conversation, anchor, last } = found;
     const id = this.#scope.newContextId(`fork of ${conversation.context}`);
-    await fork(this.#running, found, { id, atSeq });
+    await fork(this.#running, found, { id, atSeq }, this.#familyAt(found));
     // Search beyond the fork's last message: on a retry the fork exists already, and the first
     // attempt may have appended its question and answer after the anchor.
     const count = this.#messages.length - anchor.answer.end + NEAR_MESSAGES;
@@ -305,11 +316,14 @@ export class AppSearch {
     const marked = flagStored(log, this.#requestIn(found));
     const spoken = marked.some(bareAudioId) ? await conversation.logEnd(2 * COPIED_MAX) : log;
     const messages = withTranscripts(spoken.messages, marked);
-    const metadata = { ...this.#app.metadata, ...familyOf(found) };
-    if (messages.length <= COPIED_MAX) return this.#newConversation(messages, { metadata });
+    const fields = (id: string) => fieldsOf(this.#familyAt(found), id);
+    if (messages.length <= COPIED_MAX) return this.#newConversation(messages, fields);
     const newest = this.#hasher.answers.find(({ end }) => end < messages.length);
-    return this.#newConversation(messages.slice(newest?.end), {
-      metadata: { ...metadata, continues: plainId(conversation.context) },
+    const continuing = (id: string) => ({
+      ...fields(id),
+      continues: plainId(conversation.context),
+    });
+    return this.#newConversation(messages.slice(newest?.end), continuing, {
       previous: receiptOf(last),
       own: { isExact: false, conversation },
       fingerprintsOf: fingerprintingDetached(this.#hasher),
@@ -318,12 +332,20 @@ export class AppSearch {
 
   /** Rule 3. The new conversation joins the family that has had the request's history. */
   async #newInFamily() {
-    const family = this.#family ?? (await commonFamily(this.#running, await this.#relatives()));
+    const family = this.#family ?? (await this.#familyOfRelatives());
     // The archive may have the original, which the next erasure looks for (src/families/strays.ts).
     const sought = this.#scope.isPartial ? historyKeysOf(this.#ownAnswers) : [];
-    const stray = sought.length > 0 && { [STRAY_FIELD]: true, [SOUGHT_FIELD]: sought };
-    const metadata = { ...this.#app.metadata, ...(family ?? stray) };
-    return this.#newConversation(this.#messagesFor(null), { metadata });
+    return this.#newConversation(this.#messagesFor(null), (id) => {
+      if (family !== undefined) return fieldsOf(family, id);
+      if (sought.length === 0) return {};
+      return { [STRAY_FIELD]: true, [SOUGHT_FIELD]: sought, [COPY_FIELD]: plainId(id) };
+    });
+  }
+
+  async #familyOfRelatives(): Promise<Kin | undefined> {
+    const family = await commonFamily(this.#running, await this.#relatives());
+    const known = newestKnown(this.#hasher.answers, this.#scope.hits);
+    return family && this.#sharing(family, known?.end);
   }
 
   /** The conversations that best match the request's history, or that its summary was made of. */
@@ -339,6 +361,7 @@ export class AppSearch {
   /** Plans a new conversation for the messages. A retry reuses that of its first attempt. */
   async #newConversation(
     messages: readonly SentMessage[],
+    fields: (id: string) => object = () => ({}),
     changes: Partial<PlannedTurn> = {},
   ): Promise<PlannedTurn | Replay> {
     const conversation = this.#scope.conversation(this.#scope.newContextId(''));
@@ -356,7 +379,7 @@ export class AppSearch {
       plan: { ...planOpening(messages), rewindTo },
       messages: this.#messages,
       replaces: draft,
-      metadata: this.#app.metadata,
+      metadata: { ...this.#app.metadata, ...fields(conversation.context) },
       own: { isExact: true, conversation },
       fingerprintsOf: fingerprinting(this.#hasher, true),
       ...changes,

@@ -23,7 +23,7 @@ import { identityOf } from '../plan/retries.ts';
 import { isCallersSideRequest, planCallersTurn, type RoomRequest } from '../plan/rooms.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { familyOfSummary } from './compacted.ts';
-import { fork } from './family.ts';
+import { fieldsOf, fork } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Aside, Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { LogDigests } from './log-digest.ts';
@@ -104,7 +104,9 @@ async function inFamily(running: RunningCall, turn: PlannedTurn): Promise<Planne
   const { destination, owner } = running.call;
   if (destination.kind !== 'new' || turn.info !== null) return turn;
   const family = await familyOfSummary(running, turn.messages);
-  return family === undefined ? turn : { ...turn, metadata: { ...owner, ...family } };
+  return family === undefined
+    ? turn
+    : { ...turn, metadata: { ...owner, ...fieldsOf(family, turn.conversation.context) } };
 }
 
 /**

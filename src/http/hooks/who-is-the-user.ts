@@ -8,6 +8,7 @@ import type { Grant } from '../../access/index.ts';
 import { asObject } from '../../base/json.ts';
 import { invalid, shorten } from '../../base/validation.ts';
 import { PERSON_LENGTH_MAX, ROOT_FIELD, USER_FIELD } from '../../contexts/index.ts';
+import { SOUGHT_FIELD, STRAY_FIELD } from '../../contexts/index.ts';
 import { parseFields } from '../../ingest/index.ts';
 import type { Requester } from '../../service/index.ts';
 import { checking } from './guards.ts';
@@ -105,10 +106,19 @@ export function keepToOwnUser(api: FastifyInstance, depthMax: number): void {
     const hasMetadata = WITH_METADATA.includes(call.name);
     if (!hasMetadata && call.creates === undefined) return;
     // Nearly all appends end here, unparsed.
-    if (![USER_FIELD, ROOT_FIELD, '\\u00'].some((text) => body.includes(text))) return;
+    if (
+      ![USER_FIELD, ROOT_FIELD, STRAY_FIELD, SOUGHT_FIELD, '\\u00'].some((text) =>
+        body.includes(text),
+      )
+    )
+      return;
     const fields = asObject(parseFields(body, { type: 'object' }, depthMax).fields);
     const settings = hasMetadata ? fields : asObject(fields['create']);
-    const { [USER_FIELD]: user, [ROOT_FIELD]: root } = asObject(settings['metadata']);
+    const metadata = asObject(settings['metadata']);
+    const { [USER_FIELD]: user, [ROOT_FIELD]: root } = metadata;
+    // These lead to any root.
+    const stray = [STRAY_FIELD, SOUGHT_FIELD].find((field) => metadata[field] != null);
+    if (stray !== undefined) throw forbidden(grant, `is limited, so it cannot set ${stray}`);
     // The erasure of this context's family would take the root along.
     if (typeof root === 'string') assertContext(grant, root);
     if (user != null) assertUser(grant, typeof user === 'string' ? user : JSON.stringify(user));

@@ -196,7 +196,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const freshness = freshnessOf(request.query);
     return sender.sendRead(reply, await answers.hold(request, reply, async () => {
       const answer = await store.reads.read(id, { verb: 'get' }, freshness);
-      const isErasing = answer.mayAwaitFamily === true && freshness !== 'stale' && (await families.isErasingElsewhere(id));
+      const isErasing = answer.familyErasure !== undefined && freshness !== 'stale' && (await families.isErasingElsewhere(id, answer.familyErasure, () => deps.clientOf(request)));
       return isErasing ? { ...answer, body: Buffer.concat([withField(answer.body.subarray(0, -1), 'erasing', 'true'), answer.body.subarray(-1)]) } : answer;
     }));
   });

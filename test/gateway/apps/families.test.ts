@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { groupOf } from '../../../src/base/context-id.ts';
+import { Census } from '../../../src/catalog/census.ts';
 import { COMMAND_FORMAT, encodeCommand, type Command } from '../../../src/contexts/index.ts';
 import { ApiError } from '../../../src/base/errors.ts';
 import { clock } from '../../http/tables.ts';
@@ -16,6 +17,7 @@ const fence = mock.method(node.store.people, 'fence', async () => {});
 const CARD = 'My card is CARD-4111';
 const ADA = { 'fastpaca-user': 'ada' };
 
+const unavailable = () => Promise.reject(new ApiError('raft_unavailable', ''));
 const send = (method: string, path: string, body?: object, headers = {}) =>
   call(`${url}/v1/contexts/${path}`, method, body, headers);
 const statusOf = async (...request: Parameters<typeof send>) => (await send(...request)).status;
@@ -318,5 +320,146 @@ test('a shorter history removes no stored message', async () => {
     const { messages } = await get(`${id}/messages?include=branches`);
     const seqs = (messages as { seq: number }[]).map(({ seq }) => seq);
     assert.deepEqual(seqs.slice(0, 8), [1, 2, 3, 4, 5, 6, 7, 8], app);
+  }
+});
+
+const joinAsSupport = (id: string) =>
+  send('POST', `${id}/messages`, { message: user('Support here') }, { 'fastpaca-user': 'agent' });
+
+test("a message's erasure reaches the copies, whichever member support has joined", async () => {
+  for (const joined of ['root', 'copy'] as const) {
+    for (const named of ['root', 'copy'] as const) {
+      const ids = await forked(`joined-${joined}-${named}`, ADA);
+      await joinAsSupport(ids[joined]);
+      assert.equal(await statusOf('DELETE', `${ids[named]}/messages/1?erase=true`), 200);
+      for (const id of [ids.root, ids.copy]) assert.equal((await questionsIn(id))[0], 'Q2');
+    }
+  }
+});
+
+test("a room's purge takes the copies of its first speaker, and a copy's leaves the room", async () => {
+  for (const [named, other, status] of [
+    ['root', 'copy', 404],
+    ['copy', 'root', 200],
+  ] as const) {
+    const ids = await forked(`room-${named}`, ADA);
+    await joinAsSupport(ids.root);
+    const bobs = `bobs-${named}`;
+    await send('POST', `${ids.root}/fork`, { id: bobs, at_seq: 2 }, { 'fastpaca-user': 'bob' });
+    const metadata = { root_context: ids.root, fastpaca_copy: bobs };
+    await send('PATCH', `${bobs}/metadata`, { metadata });
+    await send('DELETE', `${ids[named]}?purge=true`);
+    assert.equal(await statusOf('GET', ids[other]), status);
+    assert.equal(await statusOf('GET', bobs), 200);
+  }
+});
+
+test("a copy's metadata makes a member only under the copy's id", async () => {
+  const { root, copy } = await forked('borrowed', ADA);
+  const metadata = (await get(copy))['metadata'] as object;
+  await send('PUT', 'scratch', { metadata });
+  await send('PUT', 'scratch-old', { metadata: { ...metadata, fastpaca_copy: undefined } });
+  const imported = (id: string, more = {}) =>
+    send('POST', `${id}/messages`, {
+      create: { metadata: { ...metadata, ...more } },
+      imported: {},
+      message: user(CARD),
+    });
+  await imported('renamed');
+  await imported('same-id', { fastpaca_copy: 'same-id' });
+  for (const id of ['scratch', 'scratch-old', 'renamed']) {
+    assert.equal(await statusOf('DELETE', `${id}?purge=true`), 202);
+    assert.equal(await statusOf('GET', root), 200, id);
+  }
+  await send('DELETE', `${root}?purge=true`);
+  assert.equal(await statusOf('GET', 'same-id'), 404);
+});
+
+test('an anonymous copy that shares only short questions needs family=true', async () => {
+  const ada = await chat('hours', ['Hi', 'Opening hours?', CARD, 'Q4']);
+  const bob = await turn('hours', [...ada.history.slice(0, 4), user('I am Bob')], 'B');
+  assert.notEqual(bob.id, ada.id);
+  await send('DELETE', `${bob.id}?purge=true`);
+  assert.equal(await statusOf('GET', ada.id), 200);
+  await send('DELETE', `${bob.id}?purge=true&family=true`);
+  assert.equal(await statusOf('GET', ada.id), 404);
+});
+
+test('a rewind that is refused for an id erases no copy', async () => {
+  const { root, copy } = await forked('taken-id', ADA);
+  await send('PUT', `${root}/messages/1`, { message: { ...user(CARD), id: 'first' } });
+  for (const ids of [['first'], ['twice', 'twice']]) {
+    const body = { to_seq: 2, messages: ids.map((id) => ({ ...user('New'), id })) };
+    assert.ok((await statusOf('POST', `${root}/rewind?erase=true`, body)) >= 400);
+    assert.deepEqual(await questionsIn(copy), [CARD, 'Q2', 'Edited']);
+  }
+});
+
+test('equal words with another file are another message', async () => {
+  const text = 'Please read this receipt';
+  const files = {
+    linked: (name: string) => `https://example.invalid/${name}.png`,
+    stored: (name: string) => `data:image/png;base64,${btoa(name.repeat(20_000))}`,
+  };
+  for (const [app, urlOf] of Object.entries(files)) {
+    const question = (name: string) => {
+      const image = { type: 'image_url', image_url: { url: urlOf(name) } };
+      return { role: 'user', content: [{ type: 'text', text }, image] } as unknown as Message;
+    };
+    const root = await turn(app, [question('passport')], 'A1', ADA);
+    let { history } = root;
+    for (const next of ['Q2', 'Q3', 'Q4'])
+      ({ history } = await turn(app, [...history, user(next)], `To ${next}`, ADA));
+    const copy = await turn(app, [...history.slice(0, 4), question('lunch')], 'B', ADA);
+    await send('DELETE', `${root.id}/messages/1?erase=true`);
+    assert.deepEqual(await questionsIn(copy.id), ['Q2', text]);
+  }
+});
+
+test('family=true on an erased message names the copy that still has it', async () => {
+  const { root, copy } = await forked('again-erased', ADA);
+  const erase = (id: string, family: boolean) =>
+    send('DELETE', `${id}/messages/1?erase=true&family=${family}`);
+  await erase(root, false);
+  const { status, text } = await erase(root, true);
+  assert.equal(status, 409);
+  assert.ok(text.includes(copy));
+  for (const id of [copy, copy, root]) assert.equal((await erase(id, true)).status, 200);
+});
+
+test('reads stop searching for the family once its erasure is complete', async (t) => {
+  const { root, copy } = await forked('settled', ADA);
+  for (const seq of [1, 3]) {
+    await send('DELETE', `${root}/messages/${seq}?erase=true`);
+    await finish(root);
+    assert.equal((await get(root))['erasing'], true);
+    await finish(copy);
+    const down = t.mock.method(Census.prototype, 'take', unavailable);
+    assert.equal(await statusOf('GET', root), 503);
+    down.mock.restore();
+    assert.equal((await get(root))['erasing'], undefined);
+  }
+  const take = t.mock.method(Census.prototype, 'take');
+  await get(root);
+  assert.equal(take.mock.callCount(), 0);
+});
+
+test('a purge takes its own context although the search fails', async (t) => {
+  const { root, copy } = await forked('unsearched', ADA);
+  const down = t.mock.method(Census.prototype, 'take', unavailable);
+  assert.equal(await statusOf('DELETE', `${root}?purge=true`), 503);
+  down.mock.restore();
+  assert.equal(await statusOf('GET', root), 404);
+  await send('DELETE', `${root}?purge=true`);
+  assert.equal(await statusOf('GET', copy), 404);
+});
+
+test('a chat without copies is searched for strays, and before and after the fence', async (t) => {
+  const { id } = await chat('lone', ['Q1', 'Q2'], ADA);
+  const take = t.mock.method(Census.prototype, 'take');
+  for (const path of ['/messages/1?erase=true', '?purge=true']) {
+    take.mock.resetCalls();
+    await send('DELETE', `${id}${path}`);
+    assert.equal(take.mock.callCount(), 3, path);
   }
 });

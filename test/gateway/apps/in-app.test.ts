@@ -174,9 +174,13 @@ test('a busy chat gets a copy of up to 32 messages, and above that only the new 
   const copy = await contextOf('busy', [...history, user('32')]);
   const detached = await contextOf('busy', [...history, user('32'), user('33')], 'C');
   await end(telling('Verdict'));
-  const family = { app: 'busy', root_context: id, fastpaca_copy: true };
-  assert.deepEqual(await metadataOf(copy), family);
-  assert.deepEqual(await metadataOf(detached), { ...family, continues: id });
+  const family = { app: 'busy', root_context: id };
+  assert.deepEqual(await metadataOf(copy), { ...family, fastpaca_copy: copy });
+  assert.deepEqual(await metadataOf(detached), {
+    ...family,
+    fastpaca_copy: detached,
+    continues: id,
+  });
   assert.deepEqual(
     [await copiesIn(copy), await copiesIn(detached)],
     [`${'c'.repeat(31)}..`, 'c...'],
@@ -206,7 +210,7 @@ test('a new conversation joins the family that has had its history, unless two h
   assert.deepEqual(await metadataOf(third), {
     app: 'family',
     root_context: first,
-    fastpaca_copy: true,
+    fastpaca_copy: third,
   });
   assert.equal(await copiesIn(third), 'cccc..');
 

@@ -150,3 +150,12 @@ test('family and if_version are refused where they would be ignored', async () =
     'refused',
   );
 });
+
+test('a limited caller cannot mark a context as a stray', async () => {
+  await as(
+    { contexts: ['stray-*'] },
+    `PUT /contexts/stray-1 {metadata: {fastpaca_stray: true}} => 403
+    PUT /contexts/stray-1 {metadata: {fastpaca_sought: [mark]}} => 403
+    PUT /contexts/stray-1 {} => 201`,
+  );
+});

@@ -1,6 +1,7 @@
 /**
  * A context's place in a family. A family holds one chat: its first context, the root, and the
- * copies that the gateway has made of it. A copy names the root in its metadata.
+ * copies that the gateway has made of it. A copy names the root in its metadata, and has its own id
+ * as its label. So the same metadata under another id makes no member.
  */
 import { textOf } from '../../../base/codec.ts';
 import { asObject, parseOr } from '../../../base/json.ts';
@@ -20,6 +21,8 @@ export const SOUGHT_FIELD = 'fastpaca_sought';
 const ROOT = /^[^\0-\x1f\x7f-\x9f]{1,256}$/;
 const NO_OWNER = 0;
 const OWNER_HASHES = 0xffff;
+/** The `ownerHash` of a member in which several people have written. */
+export const ROOM_HASH = OWNER_HASHES + 1;
 
 export interface Membership {
   /** Absent for a root. */
@@ -38,23 +41,32 @@ export function membershipOf(
   labels: Labels,
   metadata = metadataOf(labels),
 ): Membership | undefined {
-  const isLabelled = metadata[COPY_FIELD] === true;
+  const isLabelled = metadata[COPY_FIELD] === plainId(context);
+  const isBorrowed = !isLabelled && COPY_FIELD in metadata;
   // Up to 0.5.0, a fork that a program asked for inherited the field. The program chose its id.
   const isProgramsFork = header.forkedFrom !== null && header.hasOwnId !== true && !isLabelled;
-  const root = isProgramsFork ? undefined : rootAmong(metadata);
+  const root = isProgramsFork || isBorrowed ? undefined : rootAmong(metadata);
   const hadTurn = header.tasksSince !== undefined;
   const isImportedChat = header.imported !== undefined && APP_FIELD in metadata;
   if (root === undefined && !hadTurn && !isImportedChat) return undefined;
 
   const place = root === undefined ? {} : { root };
+  const isUnlabelled = root !== undefined && !isLabelled;
+  if (isUnlabelled && !hadCall(header) && !isImportedChat) return place;
   const ownership = ownershipOf(labels);
-  if (ownership.owner !== '') {
-    const hash = hashOf(JSON.stringify([root ?? plainId(context), ownership.owner]));
-    return { ...place, ownerHash: 1 + (hash % OWNER_HASHES) };
-  }
-  // Up to 0.5.0, copies had no label, and strangers who shared a greeting could join one family.
-  const mayBeStranger = root !== undefined && !isLabelled;
-  return mayBeStranger || isShared(ownership) ? place : { ...place, ownerHash: NO_OWNER };
+  if (ownership.owner !== '')
+    return { ...place, ownerHash: ownerHashOf(root ?? plainId(context), ownership.owner) };
+  // Strangers who share a greeting can be in one family.
+  if (isUnlabelled) return place;
+  return { ...place, ownerHash: isShared(ownership) ? ROOM_HASH : NO_OWNER };
+}
+
+function hadCall({ tasksSince, hasOwnId, costKeys }: ContextHeader): boolean {
+  return (tasksSince ?? hasOwnId ?? costKeys) !== undefined;
+}
+
+export function ownerHashOf(root: string, owner: string): number {
+  return 1 + (hashOf(JSON.stringify([root, owner])) % OWNER_HASHES);
 }
 
 /** The root that the metadata names. */
@@ -67,7 +79,7 @@ export function rootIn(labels: Labels): Membership {
 export function familyFieldsOf(labels: Labels): Record<string, unknown> {
   const metadata = metadataOf(labels);
   const names = [
-    ...(metadata[COPY_FIELD] === true ? [ROOT_FIELD, COPY_FIELD] : []),
+    ...(COPY_FIELD in metadata ? [ROOT_FIELD, COPY_FIELD] : []),
     ...(metadata[STRAY_FIELD] === true ? [STRAY_FIELD, SOUGHT_FIELD] : []),
   ];
   return Object.fromEntries(Object.entries(metadata).filter(([name]) => names.includes(name)));
