@@ -57,7 +57,7 @@ export interface AuthoredPage {
   readonly erased: SeqRanges;
   /** Others' messages that the person has edited or voted on. */
   readonly contributed: readonly Contributed[];
-  /** Some message that is not the person's has no author, and does not answer a named person. */
+  /** Some message without an author is no system prompt, and does not answer a named person. */
   readonly hasNameless: boolean;
   /** Some message that is not the person's has no author, and is not a system message. */
   readonly hasPosts: boolean;
@@ -146,6 +146,8 @@ class Scan {
       this.#addContributed(seq, row, contributor);
 
     if (verdict === 'hers' || entry.author !== '') return;
+    // A system prompt without an author is the backend's.
+    if (entry.kind === 'prompt' && turn === null) return;
     found.hasPosts ||= entry.kind !== 'prompt';
     const answersOthers = entry.kind !== 'post' && turn?.askers.join() === OTHER;
     found.hasNameless ||= !answersOthers;

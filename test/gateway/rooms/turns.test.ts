@@ -292,6 +292,14 @@ test("a member's erasure leaves the backend's system prompt and announcements", 
   assert.equal(await shown(), `:S2 ${FIRST} :A9`);
 });
 
+test("the backend's system prompt is no doubt in the first asker's erasure", async () => {
+  const { id } = await play(['ivy S1 Q2 > A2', 'bob Q1 > A1']);
+  await call(`${url}/v1/contexts?purge=true&user=ivy`, 'DELETE', undefined, bearer(OPERATOR));
+  const leftovers = `${url}/v1/contexts?leftovers_of=ivy`;
+  const { text } = await call(leftovers, 'GET', undefined, bearer(OPERATOR));
+  assert.deepEqual(JSON.parse(text).contexts, [], id);
+});
+
 test("a system prompt reaches the model, but replaces nobody else's", async () => {
   const { shown } = await play(['ada S1', 'ada Q3 > A3', 'bob S2 Q1 > A1']);
   assert.deepEqual([prompt(), await shown()], ['S2 Q3 A3 Q1', `ada:S1 ${HERS} ${FIRST}`]);

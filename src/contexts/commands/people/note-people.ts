@@ -238,10 +238,9 @@ function noteAuthors(
     if (!hasRule(change.format, 'authorTraces')) return noteAuthor(change, { person, kind });
     const isSender = person === senderOf(change);
     const isCreator = isSender && change.headerBefore === undefined;
-    // A backend may derive a title or a system prompt from the words of the person who opened the
-    // context. So erasing an opener reports possible leftovers if the context has a title, or a
-    // message without an author that answers no named person (records/people/leftovers.ts,
-    // window/authored.ts).
+    // A backend may derive a title or a post from the words of the person who opened the context.
+    // So erasing an opener reports possible leftovers if the context has such words without an
+    // author (records/people/leftovers.ts, window/authored.ts).
     const traces = {
       isOpener: kind === 'formerOwner' || isCreator || person === firstAsker,
       hasSetMetadata: isSender && setsAnonymousMetadata(change),
