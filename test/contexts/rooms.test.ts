@@ -238,6 +238,23 @@ test("a model call that would remove another's message is refused, whatever its 
   }
 });
 
+test("a model call without a name may remove another's answer only if that broke off", () => {
+  const ending = (receipt: object) => ({
+    ...assistant(),
+    metadataText: json({ fastpaca_answer: { count: 1, ...receipt } }),
+  });
+  for (const [answers, code] of [
+    [[ending({ brokeOff: true })], 'ok'],
+    [[ending({})], 'others_messages'],
+    [[assistant(), ending({ brokeOff: true })], 'others_messages'],
+  ] as const) {
+    const store = room().say('bob', ...answers);
+    const command = begin('c', store.head.version);
+    const turn = { ...(command.turn ?? assert.fail()), append: made.append([], { rewindTo: 2 }) };
+    assert.equal(store.send('', { ...command, turn }), code);
+  }
+});
+
 const PAYERS: Record<string, [() => Store, string]> = {
   'she created it': [() => hers(), 'ada'],
   'she is alone in it': [() => byBackend().say('ada'), 'ada'],

@@ -4,6 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
+import { RECEIPT } from '../../messages/broken-answers.ts';
 import type { SentChecksums } from '../../messages/item-keys.ts';
 import type { Unsummarised } from '../../messages/unsummarised.ts';
 import type { ItemMessage } from '../../providers/index.ts';
@@ -13,7 +14,6 @@ import type { Turn } from '../call.ts';
 import type { SearchState } from '../omit/find-refused.ts';
 import type { Answer } from '../protocols/protocol.ts';
 
-const RECEIPT = 'fastpaca_answer';
 const DIGEST_CHARS = 16;
 
 /**

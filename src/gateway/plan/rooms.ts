@@ -9,6 +9,7 @@
  *
  * The state machine refuses any other removal (contexts/commands/people/others-messages.ts).
  */
+import { brokenCount } from '../../messages/broken-answers.ts';
 import { responds } from '../../messages/turns.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import { copiesAmong, copyOf } from './copies.ts';
@@ -31,7 +32,6 @@ import { itemsOf } from './history.ts';
 import { kindOfMessage } from './message-kinds.ts';
 import { currentMessages } from './outdated-history.ts';
 import { ownExchanges, ownRequest, type Caller, type OwnRequest } from './own-exchanges.ts';
-import { endsFailure } from './repeated-question.ts';
 import { withTranscripts } from './spoken-answers.ts';
 
 /** Most messages of an exchange that moves. A long tool loop would be copied at each of its steps. */
@@ -147,9 +147,9 @@ function fitsRoom({ log, request, own }: Room, plan: WritePlan): boolean {
   const newCount = request.messages.length - promptOf(request.messages).length;
   if (plan.isOwnHistory === true || plan.messages.length >= newCount) return false;
   const removed = removedBy(plan, log.messages);
-  // A call without a name may be the retry of anybody's failed call.
-  const isRetry = request.person === '' && endsFailure(log.messages, log.messages.length - 1);
-  if (isRetry && removed.every(isResponse)) return true;
+  // A call without a name may be the retry of anybody's call that broke off.
+  const broken = request.person === '' ? brokenCount(removed.at(-1)?.metadata) : 0;
+  if (removed.length <= broken && removed.every(isResponse)) return true;
   return new Set(removed).isSubsetOf(new Set(own));
 }
 

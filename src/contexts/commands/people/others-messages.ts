@@ -2,20 +2,24 @@
  * Keeps a model call from removing other people's messages. The gateway plans no such removal
  * (gateway/plan/rooms.ts), and this check holds that for every plan at any URL.
  */
+import { textOf } from '../../../base/codec.ts';
+import { parseOr } from '../../../base/json.ts';
 import { seqsOf } from '../../../base/seq-ranges.ts';
+import { brokenCount } from '../../../messages/broken-answers.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
 import { responds } from '../../../messages/turns.ts';
 import type { TurnChanges } from '../../records/commands.ts';
 import { decodeMessageRow } from '../../records/message.ts';
 import type { Target } from '../../records/outcome.ts';
 import { Removals } from '../../records/past-messages.ts';
+import { metadataOf } from '../../records/people/contributions.ts';
 import { personOf, UNOWNED } from '../../records/people/ownership.ts';
 import { kindOfRow } from '../../records/turns/message-kinds.ts';
 
 /**
- * Whether the turn removes a message whose author is not `caller`, and does not store it again. A caller without a name may be
- * the only author, and may replace anybody's failed answer. Of a rewind, only the newest
- * MESSAGES_MAX messages are read.
+ * Whether the turn removes a message whose author is not `caller`, and does not store it again. A
+ * caller without a name may be the only author, and may replace anybody's answer that broke off. Of
+ * a rewind, only the newest MESSAGES_MAX messages are read.
  */
 export function removesOthers(
   { rows, context, header, config }: Target,
@@ -33,10 +37,16 @@ export function removesOthers(
   const rewound = seqsOf(newest).filter((seq) => seq > rewindTo);
   const removed = edits.filter(({ message }) => message === null).map(({ seq }) => seq);
   const moved = new Set(copies.map(({ seq }) => seq));
-  return [...removed, ...rewound].some((seq) => {
+  const seqs = [...removed, ...rewound].toSorted((a, b) => a - b);
+  const last = caller === '' ? seqs.at(-1) : undefined;
+  const ending = last === undefined ? null : decodeMessageRow(rows.get('message', context, last));
+  const count = brokenCount(ending && parseOr(textOf(metadataOf(ending).metadataText), null));
+  const broken = new Set(count >= 1 ? seqs.slice(-count) : []);
+  return seqs.some((seq) => {
     if (moved.has(seq)) return false;
     const row = decodeMessageRow(rows.get('message', context, seq));
     if (row === null || ['', caller].includes(row.author)) return false;
-    return caller === '' ? !responds(kindOfRow(row)) : personOf(row, ownership) !== caller;
+    if (caller !== '') return personOf(row, ownership) !== caller;
+    return !broken.has(seq) || !responds(kindOfRow(row));
   });
 }
