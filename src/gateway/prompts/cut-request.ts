@@ -11,6 +11,7 @@
  * and directives (standing-steps.ts).
  */
 import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
+import { hasResults, isAnswer } from '../../messages/answers-and-results.ts';
 import { afterLastAnswer, isProgramsKind, standingMessages } from '../../messages/must-keep.ts';
 import { partType } from '../../messages/part-types.ts';
 import type { JsonObject } from '../../base/json.ts';
@@ -297,13 +298,7 @@ function stepAround(request: Messages, index: number): number[] {
   return [...request.keys()].slice(start, end === -1 ? undefined : end);
 }
 
-export function isAnswer({ role }: ItemMessage): boolean {
-  return speakerNamed(role) === 'assistant';
-}
-
-export function hasResults(message: ItemMessage): boolean {
-  return !isAnswer(message) && itemsOf([message]).some(({ callId }) => callId !== undefined);
-}
+export { hasResults, isAnswer };
 
 export function isQuestion(message: ItemMessage): boolean {
   return kindOfMessage(message) === 'question';

@@ -9,6 +9,7 @@
  * Only the last piece is stored, because the others end at no point of the log.
  */
 import { nullOn } from '../../base/errors.ts';
+import { hasResults, isAnswer } from '../../messages/answers-and-results.ts';
 import { isBefore, RESTART } from '../../contexts/index.ts';
 import { transcriptOf, type ItemMessage } from '../../providers/index.ts';
 import {
@@ -21,7 +22,7 @@ import {
 import type { StoredMessage } from '../../service/index.ts';
 import { roughTokens } from '../rough-tokens.ts';
 import type { PieceSource, Store } from './piece-source.ts';
-import { hasResults, isAnswer, textOf, type SentHistory } from './sent-history.ts';
+import { textOf, type SentHistory } from './sent-history.ts';
 import { CLIENT } from './summary-calls.ts';
 
 /** Most characters for each token of a piece. Denser text makes the piece shorter. */

@@ -3,8 +3,7 @@
  * and files. Two histories with the same text may share a summary, whatever their layout.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { speakerNamed } from '../../messages/roles.ts';
-import { classifyPart, PartRole } from '../../messages/tool-parts.ts';
+import { hasResults, isAnswer } from '../../messages/answers-and-results.ts';
 import { transcriptOf, type ItemMessage } from '../../providers/index.ts';
 import type { HistoryPrefix } from '../../reads/index.ts';
 
@@ -61,15 +60,6 @@ export class SentHistory {
 export function textOf({ role, parts }: ItemMessage): string {
   const text = transcriptOf([{ role, parts }]);
   return text === '' ? '' : `${text}\n`;
-}
-
-export function hasResults(message: ItemMessage | undefined): boolean {
-  if (message === undefined || isAnswer(message)) return false;
-  return message.parts.some((part) => classifyPart(part, message).role === PartRole.result);
-}
-
-export function isAnswer(message: ItemMessage | undefined): boolean {
-  return message !== undefined && speakerNamed(message.role) === 'assistant';
 }
 
 function extender(before: Hash, chars: number) {
