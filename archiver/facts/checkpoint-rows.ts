@@ -4,9 +4,12 @@
  */
 import { TRANSCRIPTS } from './views.ts';
 
+/** Finds a part that is no serialised value. */
+const OTHER_PART = `$[*] ? (!(@.type == "file" && (@.format.type() == "string" || (!exists(@.format) && @.encoding.type() == "string"))))`;
+
 /** Only rows with such a role have their parts read. */
 const IS_MESSAGE = `CASE WHEN m.role IN ('checkpoint', 'value', 'writes', 'newest', 'latest', 'deleted')
-  THEN (m.parts = '[]' OR (m.parts->0->>'type' = 'file' AND m.parts->0 ?| '{encoding,format}')) IS NOT TRUE ELSE true END`;
+  THEN jsonb_path_exists(m.parts, '${OTHER_PART}') IS NOT FALSE ELSE true END`;
 
 /** The views keep their columns, and so their grants. */
 export const WITHOUT_CHECKPOINTS = `

@@ -289,5 +289,15 @@ describe('the readers of a thread', async () => {
     assert.deepEqual(rows, [
       { roles: 'user assistant tool assistant', messages: 4, name: 'track' },
     ]);
+    const parts = [
+      { type: 'file', format: 'json' },
+      { type: 'text', text: 'Words' },
+    ];
+    await call(`${url}/v1/contexts/mixed`, 'PUT', {});
+    await call(`${url}/v1/contexts/mixed/messages`, 'POST', { message: { role: 'value', parts } });
+    const mixed = (table: string) =>
+      postgres.query(`SELECT seq FROM ${table} WHERE context_id = 'mixed'`);
+    await until('the archive', async () => (await mixed('messages')).length === 1);
+    assert.equal((await mixed('transcripts')).length, 1, 'a row with other parts is a message');
   });
 });
