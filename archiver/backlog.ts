@@ -283,7 +283,7 @@ class MessageReader {
   /** False if hot storage does not have the message. */
   async add(seq: number): Promise<boolean> {
     if (slices.isOver) await slices.next(JOBS);
-    // Cached removals may be older than the row. That is safe: a removed message is never edited again.
+    // Cached removals may be older than the row. That is safe: the next flush has the removal.
     const removedVersion = this.removals.versionOf(seq);
     const row = this.rows.get('message', this.context, seq);
     if (row === undefined) return false;

@@ -63,8 +63,10 @@ WITH touched AS (
     AS m(context_id, seq, edited_version, body, stamp_ms, role, version, edited_ms, removed_version, token_count, id, parts, metadata, row_head, copied, author)
   JOIN touched ON touched.id = m.context_id
   ON CONFLICT (context_id, seq) DO UPDATE SET ${CONTENT_COLUMNS.map((column) => `${column} = excluded.${column}`).join(', ')}
-  -- A removed message has its final content. A late flush must not take back an edit or a removal.
-  WHERE old.replaced_at_version IS NULL AND (excluded.replaced_at_version IS NOT NULL OR excluded.edited_at_version > coalesce(old.edited_at_version, 0))
+  -- A late flush must not take back an edit, a removal or an erasure. Only a person's erasure edits a removed message.
+  WHERE CASE WHEN old.replaced_at_version IS NULL THEN excluded.replaced_at_version IS NOT NULL OR excluded.edited_at_version > coalesce(old.edited_at_version, 0)
+    ELSE excluded.replaced_at_version IS NOT NULL AND excluded.edited_at_version > greatest(old.edited_at_version, old.replaced_at_version)
+      AND (old.role <> '' OR old.parts IS NOT NULL) END
   RETURNING context_id, seq, inserted_at, replaced_at_version, is_copy, octet_length(body) AS bytes
 ), tools AS (${insertTools('$39', 'inserted')}
 ), labelled AS (${insertLabels('$40')}

@@ -3,7 +3,7 @@
  * compaction or a change of status, so a missing version is noticed. Synchronous, so a chunk matches the header it was read with. For messages
  * that only the archive has, it returns the state `miss`, and continues once they are fetched.
  */
-import { decodeCompaction, editAt, hadVersion, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
+import { decodeCompaction, editAt, hadVersion, isTrimmed, messageAt, Removals, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { ArchiveMiss, ArchivePages, joinRow, TieredRows, type ArchivedMessage, type ArchiveNeed } from '../../archiver/index.ts';
 import { messageRow, renderMessage } from '../queries/index.ts';
@@ -154,7 +154,8 @@ export class LogReplay {
         return rewoundFrame(edit.fromSeq - 1, version);
       case 'replaced': {
         const seq = edit.fromSeq;
-        if (!this.withMessages) return null;
+        // A person's erasure also edits removed messages, which a client must not show again.
+        if (!this.withMessages || !new Removals(rows, context).isCurrentAt(seq, version)) return null;
         if (isTrimmed(header, seq) && !this.hasArchive) return gapFrame(version, version + 1);
         const message = isTrimmed(header, seq) ? this.archivedAt(this.archived(seq, seq, bytes), version) : messageAt(rows, context, seq, version);
         return message === null ? null : messageFrame('message_replaced', { rows, context, seq, version }, renderMessage(seq, message));

@@ -245,11 +245,14 @@ test('her vote and her very long edit leave the trimmed messages of a deleted ro
   for (const words of ['Noon?', 'Where?']) await send('POST /messages', said(words), 'bob');
   await send('PATCH /messages/1/metadata', { metadata: { note: 'vera-voted' } }, 'vera');
   await send('PUT /messages/2', said('vera-edited '.repeat(100_000)), 'vera');
+  await send('POST /messages', said('When?'), 'bob');
+  await send('PATCH /messages/3/metadata', { metadata: { note: 'vera-voted' } }, 'vera');
+  await send('DELETE /messages/3');
   await until(
     'the trim',
     async () => {
       await send('POST /messages', said('Hello'), 'cy');
-      return Number((await send('GET')).json['trimmed_seq']) >= 2;
+      return Number((await send('GET')).json['trimmed_seq']) >= 3;
     },
     WAIT_MS,
   );
@@ -266,6 +269,7 @@ test('her vote and her very long edit leave the trimmed messages of a deleted ro
     WAIT_MS,
   );
   assert.deepEqual(await placesWithHerWords(), []);
-  assert.match((await send('GET /messages?to_seq=2')).text, /Noon\?.*Where\?/);
+  assert.deepEqual((await send('GET /messages?to_seq=3')).text.match(/\w+\?/g), ['Noon?']);
+  assert.match((await send('GET /messages?to_seq=3&include=all')).text, /Where\?.*When\?/);
   assert.equal((await send('GET')).json['status'], 'tombstoned');
 });

@@ -15,7 +15,7 @@ import { isOfModel, stepStarts } from '../window/floor.ts';
 import { isOutdated } from '../window/outdated-replacements.ts';
 import { isQuestion } from '../records/turns/message-kinds.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind, rowLinks } from '../records/message.ts';
-import type { MessageRow, NewMessage, Place } from '../records/message.ts';
+import type { Link, MessageRow, NewMessage, Place } from '../records/message.ts';
 import { idsOf } from '../records/message-ids.ts';
 import type { ContextEvent, Target } from '../records/outcome.ts';
 import { newestFirst, PartialWindow } from '../window/partial-window.ts';
@@ -103,13 +103,7 @@ export function replaceMessage(tx: Transaction, seq: number, given: NewMessage):
   if (hasNewId) writes.push(...idsOf(rows, context).changed(rows, context, seq, message.idText));
   const event = { type: 'message_replaced', context, seq, version, tokens: message.tokens } as const;
   if (isMetadata) {
-    // Streams and the archive find the change by its cut. Window, summary and claim stay.
-    const cutCount = header.cutCount + 1;
-    const cut = { ...statusCut(header, version, stampMs), kind: 'replaced', fromSeq: seq, toSeq: seq, sameParts: -1, isMetadata } as const;
-    writes.push({ table: 'cut', context, key: cutCount, value: encodeCut(cut) });
-    const hasIds = header.hasIds || hasNewId;
-    tx.write(writes);
-    tx.setHeader({ ...header, version, editedVersion: version, updatedAt: stampMs, cutCount, hasIds });
+    changeOutsideWindow(tx, seq, { writes, hasNewId });
     tx.emit(event);
     return 'metadata';
   }
@@ -125,6 +119,30 @@ export function replaceMessage(tx: Transaction, seq: number, given: NewMessage):
     event,
   });
   return 'content';
+}
+
+/** Writes an edit that changes nothing that a model reads. Streams and the archive find it by its cut. Window, summary and claim stay. */
+function changeOutsideWindow(tx: Transaction, seq: number, { writes, hasNewId = false }: { readonly writes: readonly Write[]; readonly hasNewId?: boolean }): void {
+  const { context, header, stampMs } = tx.target();
+  const version = header.version + 1;
+  const cutCount = header.cutCount + 1;
+  const cut = { ...statusCut(header, version, stampMs), kind: 'replaced', fromSeq: seq, toSeq: seq, sameParts: -1, isMetadata: true } as const;
+  tx.write([...writes, { table: 'cut', context, key: cutCount, value: encodeCut(cut) }]);
+  tx.setHeader({ ...header, version, editedVersion: version, updatedAt: stampMs, cutCount, hasIds: header.hasIds || hasNewId });
+}
+
+/** Gives a removed message another content, for a person's erasure. It takes a version, so that the archive follows. Streams show nothing. */
+export function replaceRemoved(tx: Transaction, seq: number, { row, message, links }: { readonly row: MessageRow; readonly message: NewMessage; readonly links: readonly Link[] }): void {
+  const { context, header } = tx.target();
+  const { count = 0, stampMs = 0 } = row.edit ?? {};
+  const edit = { version: header.version + 1, stampMs, count: count + 1 };
+  const before = messageOf(row);
+  const next = { ...message, idText: before.idText, author: row.author, carried: row.carried };
+  const writes: Write[] = [
+    { table: 'former', context, key: formerKey(seq, count), value: encodeMessageRow(before, { ...row, links: rowLinks(row) }) },
+    { table: 'message', context, key: seq, value: encodeMessageRow(next, { ...row, links, edit }) },
+  ];
+  changeOutsideWindow(tx, seq, { writes });
 }
 
 /** CutRecord.sameParts. */

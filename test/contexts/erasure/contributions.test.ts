@@ -61,6 +61,13 @@ const METADATA: Record<string, [writes: [string, object][], left: string]> = {
     ],
     '{"title":"Lunch"}',
   ],
+  'the title that she has replaced or deleted does not return': [
+    [
+      ['bob', { title: 'Card', topic: 'Card' }],
+      ['ada', { title: 'HERS' }],
+    ],
+    '{}',
+  ],
   'a value stays hers when others send it back': [
     [
       ['', { team: 'red' }],
@@ -88,6 +95,10 @@ const METADATA: Record<string, [writes: [string, object][], left: string]> = {
     [['ada', { app: 'shop', title: 'HERS', root_context: 'r', fastpaca_copy: true }]],
     '{"app":"shop","root_context":"r","fastpaca_copy":true}',
   ],
+  'so do those of a stray': [
+    [['ada', { title: 'HERS', fastpaca_stray: true, fastpaca_sought: ['m'] }]],
+    '{"fastpaca_stray":true,"fastpaca_sought":["m"]}',
+  ],
 };
 
 for (const [name, [writes, left]] of Object.entries(METADATA)) {
@@ -112,10 +123,17 @@ test("her vote leaves all contents of Bob's message, and the others' votes stay 
   assert.deepEqual(new Set(contentsOf(store)), new Set(['bob: Noon? {}']));
 });
 
-test("Bob's message gets back the content before her edit, with later votes", async () => {
+test('the content before her edit returns only as a removed message, with later votes', async () => {
   const store = vote(edit(room(), 'ada', said('HERS')), 'cy', { up: 1 });
   const contents = ['bob: Noon? {}', 'erased', 'erased', 'bob: Noon? {"up":1}'];
   assert.deepEqual(contentsOf(await eraseAda(store)), contents);
+  assert.equal(store.shown(), '1');
+});
+
+test("a value that she has replaced or deleted in Bob's message does not return", async () => {
+  const store = vote(vote(room(), 'bob', { a: 1, b: 1 }), 'ada', { a: 'HERS', b: null });
+  const contents = contentsOf(await eraseAda(store));
+  assert.deepEqual([contents[1], contents.at(-1)], ['bob: Noon? {"a":1,"b":1}', 'bob: Noon? {}']);
   assert.equal(store.shown(), '1,2');
 });
 
@@ -129,6 +147,7 @@ test('a later edit stays, and never falls back on an erased one', async () => {
 test('an edit that she has taken back herself leaves nothing', async () => {
   const store = edit(edit(room(), 'ada', said('HERS')), 'ada', said('Noon?'));
   assert.equal(contentsOf(await eraseAda(store)).at(-1), 'bob: Noon? {}');
+  assert.equal(store.shown(), '1,2');
 });
 
 test('more contents than one step takes are erased, also those that share their parts', async () => {
@@ -157,11 +176,12 @@ test("the file of her edit goes, and that of Bob's content stays", async () => {
   assert.equal(readAttachment(store, 'c', hers), null);
 });
 
-test('a removed message is erased only if its last content has her words', async () => {
-  const voted = () => vote(room(), 'ada', { note: 'HERS' });
-  assert.equal(await erase(edit(voted(), '', null)), '2');
-  const withdrawn = edit(vote(voted(), 'ada', { note: null }), '', null);
-  assert.equal(contentsOf(await eraseAda(withdrawn)).at(-1), 'bob: Noon? {}');
+test("a removed message loses her vote or her edit, and keeps Bob's words", async () => {
+  for (const store of [vote(room(), 'ada', { note: 'HERS' }), edit(room(), 'ada', said('HERS'))]) {
+    const contents = contentsOf(await eraseAda(edit(store, '', null)));
+    assert.deepEqual([contents[0], contents.at(-1)], ['bob: Noon? {}', 'bob: Noon? {}']);
+    assert.equal(store.shown(), '1');
+  }
 });
 
 test('a deleted room loses her words, stays deleted, and keeps its age', async () => {
@@ -197,7 +217,7 @@ test('a rewind that stores a message again keeps her vote hers', async () => {
   const store = contributed();
   const again = { ...said('Noon?'), metadataText: json({ note: 'HERS' }) };
   after(store, 'cy', made.append(by('cy', [again]), { rewindTo: 1 }));
-  assert.equal(await erase(store), '2');
+  await eraseAda(store);
   assert.equal(contentsOf(store, 'c', 3).at(-1), 'bob: Noon? {}');
 });
 

@@ -56,31 +56,31 @@ function checkHistory(story: Story, erasure: Erasure, entry: Entry, versions: st
 function checkCurrent(story: Story, entry: Entry, stored: StoredMessage | undefined): void {
   if (stored === undefined) return story.violate('a message is hidden', `message ${entry.seq}`);
   const author = stored.author ?? NOBODY;
-  // The erasure of its editor brings an earlier content back.
-  const text = JSON.stringify(stored);
-  const shown = entry.words.find(({ marker, isVote }) => !isVote && text.includes(marker));
-  if (shown) story.setContent(entry, { ...story.contentOf(entry), marker: shown.marker });
   if (author === entry.author) return;
   const detail = `message ${entry.seq} is by ${nameOf(author)}, not ${nameOf(entry.author)}`;
   story.violate('wrong author', detail);
 }
 
-/** Returns the messages that are gone, and the markers that are left. */
+/** Returns the messages that are gone, those removed with her edit, and the markers that are left. */
 async function checkLog(story: Story, erasure: Erasure) {
   const [history, current] = await Promise.all([story.messages('include=all'), story.messages('')]);
   const lost: Entry[] = [];
+  const removed: Entry[] = [];
   for (const entry of story.room.log) {
     const versions = JSON.stringify(history.filter(({ seq }) => seq === entry.seq));
     const stored = current.find(({ seq }) => seq === entry.seq);
     checkHistory(story, erasure, entry, versions);
     if (markersIn(versions).length === 0) lost.push(entry);
-    else if (entry.place === 'current') checkCurrent(story, entry, stored);
+    else if (story.room.endsWithEditOf(entry, erasure.person)) {
+      if (stored !== undefined) story.violate('replaced words return', `message ${entry.seq}`);
+      removed.push(entry);
+    } else if (entry.place === 'current') checkCurrent(story, entry, stored);
   }
   for (const { seq, author } of history) {
     if (author === erasure.person) story.violate('her id is left', `message ${seq}`);
     if (seq > story.room.lastSeq) story.violate('a message is unexpected', `message ${seq}`);
   }
-  return { lost, left: markersIn(JSON.stringify(history)) };
+  return { lost, removed, left: markersIn(JSON.stringify(history)) };
 }
 
 async function checkOtherReads(story: Story, left: readonly string[]): Promise<void> {
@@ -123,8 +123,9 @@ export async function checkErasure(story: Story, erasure: Erasure): Promise<void
   story.note(`ERASURE of ${nameOf(person)}, which ${isNamed ? 'names' : 'does not name'} the room`);
   if (isNamed && !room.mayBeNamed(person))
     story.violate('the room is named needlessly', 'nothing is in doubt');
-  const { lost, left } = await checkLog(story, erasure);
+  const { lost, removed, left } = await checkLog(story, erasure);
   await checkOtherReads(story, left);
+  for (const entry of removed) room.remove(entry);
   const hers = await checkDrafts(story, erasure);
   const taken = lost.filter(({ isErased }) => !isErased).map(({ seq }) => seq);
   story.note(`it takes ${taken.join(', ') || 'nothing'}`);

@@ -249,12 +249,18 @@ export class Room {
     return isClaimed || mayGo || entry.isErased ? 'either' : 'kept';
   }
 
-  /** A removed message may go with her edit or vote, and so may a former vote on her edit. */
-  #mayGoWithContributions({ words, place }: Entry, word: Word, person: string): boolean {
+  /** A former vote on her edit may go with that edit. */
+  #mayGoWithContributions({ words }: Entry, word: Word, person: string): boolean {
     const erased = words.filter(({ by }) => by === person || this.#erasedPeople.includes(by));
-    if (erased.includes(word) || (erased.length > 0 && place !== 'current')) return true;
+    if (erased.includes(word)) return true;
     const isFormerVote = word.isVote === true && word !== words.at(-1);
     return isFormerVote && erased.some(({ isVote }) => isVote !== true);
+  }
+
+  /** Her erasure removes a message whose newest edit is hers. */
+  endsWithEditOf({ words }: Entry, person: string): boolean {
+    const edits = words.filter(({ by, isVote }) => !isVote && !this.#erasedPeople.includes(by));
+    return edits.at(-1)?.by === person;
   }
 
   /** `kept`: the draft goes on. */
@@ -280,7 +286,8 @@ export class Room {
     );
     if (isInDoubt || hasMovedDoubt) return true;
     // Nameless writes and the metadata may be those of the first asker.
-    const hasNameless = this.hasCalls || this.log.some(({ author }) => author === NOBODY);
+    const hasNameless =
+      this.hasCalls || this.log.some(({ author, kind }) => author === NOBODY && kind !== 'prompt');
     return hasNameless && this.#firstAskers().includes(person);
   }
 

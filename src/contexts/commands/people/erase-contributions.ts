@@ -3,15 +3,19 @@
  * (records/people/contributions.ts). The proposer has looked them up (window/contributed.ts).
  *
  *   content     her edit                               her values in the metadata
- *   present     the content before her edit returns    are removed
+ *   present     the message is removed, and gets       are removed
+ *               the content before her edit
  *   former      is erased                              are removed
  *
- * The present content changes by an ordinary edit, which streams, summaries and the archive follow.
- * If it cannot be edited, because the message is removed or has no other content, the message is
- * erased. The last step of her erasure then cleans the files (erase-person.ts).
+ * Her edit may have taken out a card number, so what it replaced never returns to the room. If the
+ * message has no other content, or can have no further one, it is erased. The last step of her
+ * erasure then cleans the files (erase-person.ts).
  */
+import { equalBytes } from '../../../base/codec.ts';
+import { holds } from '../../../base/seq-ranges.ts';
 import { findReferences, withoutErased } from '../../records/attachments.ts';
 import { removalOf, type CommandOf } from '../../records/commands.ts';
+import { erasedSeqs } from '../../records/erasures.ts';
 import { decodeMessageRow, EDITS_MAX, encodeMessageRow } from '../../records/message.ts';
 import { erasedRow, formerKey, messageOf, rowLinks } from '../../records/message.ts';
 import type { MessageRow, NewMessage } from '../../records/message.ts';
@@ -19,9 +23,11 @@ import { refuse, type Reply } from '../../records/outcome.ts';
 import { formerAt, Removals, storedFormer } from '../../records/past-messages.ts';
 import { hasContribution, metadataOf } from '../../records/people/contributions.ts';
 import { withoutValuesOf } from '../../records/people/contributions.ts';
+import { replaceRemoved } from '../edit-messages.ts';
 import { canErase } from '../erase-messages.ts';
 import { eraseReplacements, firstVersionWith } from '../erase-replacements.ts';
 import { rowsNeeded } from '../restore-messages.ts';
+import { skipVersions } from '../skip-versions.ts';
 import type { Transaction } from '../transaction.ts';
 import { inSharedContext, listErasure } from './erase-person.ts';
 
@@ -44,34 +50,55 @@ export function eraseContributions(tx: Transaction, step: Step): Reply {
 function eraseInMessage(tx: Transaction, step: Step): Reply {
   const { person, seq } = step;
   const target = tx.target();
-  const { rows, context, config } = target;
+  const { rows, context } = target;
   const row = decodeMessageRow(rows.get('message', context, seq));
   if (row === null) return rowsNeeded(tx, target) ?? DONE;
   const numbers = new Set(step.numbers);
   if (hasContribution(person, row)) {
-    const message = nextContent(tx, step, row);
-    const change = message === null ? { erase: true } : { message, model: config.model };
-    // A step, so that the message's copies stay: they have contributions of their own.
-    const reply = tx.step({ type: 'edit', context, ...removalOf(seq), ...change });
+    const content = contentToKeep(tx, step, row);
+    // Steps, so that the message's copies stay: they have contributions of their own.
+    const reply =
+      content === null
+        ? tx.step({ type: 'edit', context, ...removalOf(seq), erase: true })
+        : replacePresent(tx, step, { row, content });
     if (!reply.ok) return reply;
-    if (message === null) return DONE;
+    if (content === null) return DONE;
     numbers.add(row.edit?.count ?? 0);
   }
   releaseFiles(tx, step);
   return eraseFormers(tx, step, [...numbers]);
 }
 
-/** The present content without the person's words. Null if the message cannot get it. */
-function nextContent(tx: Transaction, step: Step, row: MessageRow): NewMessage | null {
+/** The newest content that is not the person's edit. Null if the message cannot get it. */
+function contentToKeep(tx: Transaction, step: Step, row: MessageRow): MessageRow | null {
   const { rows, context } = tx;
   const { person, seq, earlier } = step;
-  const isRemoved = new Removals(rows, context).versionOf(seq) > 0;
-  if (isRemoved || (row.edit?.count ?? 0) >= EDITS_MAX) return null;
+  if ((row.edit?.count ?? 0) >= EDITS_MAX || holds(erasedSeqs(rows, context), seq)) return null;
   const isHers = (content: MessageRow): boolean => content.contributions?.editor === person;
   const former = isHers(row) && earlier >= 0 ? formerAt(rows, context, seq, earlier) : null;
   const content = former ?? row;
-  if (isHers(content) || content.isErased === true) return null;
-  return { ...withoutHerValues(person, row, content), idText: new Uint8Array() };
+  return isHers(content) || content.isErased === true ? null : content;
+}
+
+function replacePresent(
+  tx: Transaction,
+  { person, seq }: Step,
+  { row, content }: { readonly row: MessageRow; readonly content: MessageRow },
+): Reply {
+  const { rows, context, config } = tx.target();
+  const message = withoutHerValues(person, row, content);
+  if (new Removals(rows, context).versionOf(seq) === 0) {
+    const removal = { type: 'edit', context, ...removalOf(seq) } as const;
+    if (equalBytes(message.partsText, messageOf(row).partsText)) {
+      const withOwnId = { ...message, idText: new Uint8Array() };
+      return tx.step({ ...removal, message: withOwnId, model: config.model });
+    }
+    const reply = tx.step(removal);
+    if (!reply.ok) return reply;
+  }
+  skipVersions(tx);
+  replaceRemoved(tx, seq, { row, message, links: rowLinks(content) });
+  return DONE;
 }
 
 /** The role and parts of `content`, with the metadata that others have written in `row`. */

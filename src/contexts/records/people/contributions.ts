@@ -20,6 +20,7 @@ import { addRange, forEachSeq, type SeqRanges } from '../../../base/seq-ranges.t
 import { COPY_FIELD } from '../copied-messages.ts';
 import type { Contributions, Contributors, MessageRow, NewMessage } from '../message.ts';
 import { hashOf } from '../metadata-index.ts';
+import { ROOT_FIELD, SOUGHT_FIELD, STRAY_FIELD } from './family.ts';
 import { APP_FIELD, personOf, USER_FIELD, type Ownership } from './ownership.ts';
 
 /** Below this depth, an object counts as one value. */
@@ -38,9 +39,11 @@ const FILING_FIELDS: ReadonlySet<unknown> = new Set([
   APP_FIELD,
   'session_id',
   'parent_session_id',
-  'root_context',
+  ROOT_FIELD,
   'continues',
   COPY_FIELD,
+  STRAY_FIELD,
+  SOUGHT_FIELD,
 ]);
 
 export const NO_CONTRIBUTIONS: Contributions = { editor: '', contributors: [] };
