@@ -2,6 +2,7 @@
  * Recognises tool calls and results in every layout: type, id, name, input and output. Appends,
  * windows, the archive, the command line and the console all use this table.
  */
+import { speakerNamed } from './roles.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
 import { TOOL_MEMBERS } from './native-parts.ts';
 import { isPydanticPart, partType } from './part-types.ts';
@@ -241,4 +242,18 @@ export function toolNameOf(type: string, fields: JsonObject): string {
   // UI parts carry the name in their type; built-in tools of the Responses API are named by it.
   if (/^(tool-call|(tool|function|custom_tool)_call)$/.test(type)) return '';
   return /^tool-(.+)/s.exec(type)?.[1] ?? /^(.*)_call$/s.exec(type)?.[1] ?? '';
+}
+
+interface SentMessage {
+  readonly role: string;
+  readonly parts: readonly JsonObject[];
+}
+
+export function isAnswer(message: SentMessage | undefined): boolean {
+  return message !== undefined && speakerNamed(message.role) === 'assistant';
+}
+
+export function hasResults(message: SentMessage | undefined): boolean {
+  if (message === undefined || isAnswer(message)) return false;
+  return message.parts.some((part) => classifyPart(part, message).role === PartRole.result);
 }

@@ -34,6 +34,7 @@
  * A new message sees only what is current. If 11 is removed or erased, Bob's question 10 waits again,
  * as it does for the model, and the next answer is his too.
  */
+import { asObject } from '../base/json.ts';
 import { textOf } from '../base/codec.ts';
 import { ExactNumber, parseExact } from '../base/exact-json.ts';
 import { isObject, parseOr, valueEnd } from '../base/json.ts';
@@ -326,4 +327,13 @@ export function valueKey(value: unknown): string {
  */
 export function mayRetry(caller: string, author = ''): boolean {
   return caller === '' || author === '' || caller === author;
+}
+
+/** The metadata field of an answer's last message that holds its receipt (gateway/end/receipt.ts). */
+export const RECEIPT = 'fastpaca_answer';
+
+/** The number of messages in the broken answer whose last one has this metadata; 0 if it ends none. */
+export function brokenCount(metadata: unknown): number {
+  const { brokeOff, count } = asObject(asObject(metadata)[RECEIPT]);
+  return brokeOff === true && typeof count === 'number' ? count : 0;
 }

@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
-import { RECEIPT } from '../../messages/broken-answers.ts';
+import { RECEIPT } from '../../messages/turns.ts';
 import type { SentChecksums } from '../../messages/item-keys.ts';
 import type { Unsummarised } from '../../messages/unsummarised.ts';
 import type { ItemMessage } from '../../providers/index.ts';

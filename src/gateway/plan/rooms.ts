@@ -9,8 +9,7 @@
  *
  * The state machine refuses any other removal (contexts/commands/people/others-messages.ts).
  */
-import { brokenCount } from '../../messages/broken-answers.ts';
-import { responds } from '../../messages/turns.ts';
+import { brokenCount, responds } from '../../messages/turns.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import { copiesAmong, copyOf } from './copies.ts';
 import {

@@ -11,7 +11,7 @@
  * and directives (standing-steps.ts).
  */
 import { guessOutputs, joinedText } from '../../messages/agent-outputs.ts';
-import { hasResults, isAnswer } from '../../messages/answers-and-results.ts';
+import { hasResults, isAnswer } from '../../messages/tool-parts.ts';
 import { afterLastAnswer, isProgramsKind, standingMessages } from '../../messages/must-keep.ts';
 import { partType } from '../../messages/part-types.ts';
 import type { JsonObject } from '../../base/json.ts';

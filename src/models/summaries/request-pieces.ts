@@ -9,7 +9,7 @@
  * Only the last piece is stored, because the others end at no point of the log.
  */
 import { nullOn } from '../../base/errors.ts';
-import { hasResults, isAnswer } from '../../messages/answers-and-results.ts';
+import { hasResults, isAnswer } from '../../messages/tool-parts.ts';
 import { isBefore, RESTART } from '../../contexts/index.ts';
 import { transcriptOf, type ItemMessage } from '../../providers/index.ts';
 import {

@@ -3,7 +3,7 @@
  * and files. Two histories with the same text may share a summary, whatever their layout.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { hasResults, isAnswer } from '../../messages/answers-and-results.ts';
+import { hasResults, isAnswer } from '../../messages/tool-parts.ts';
 import { transcriptOf, type ItemMessage } from '../../providers/index.ts';
 import type { HistoryPrefix } from '../../reads/index.ts';
 

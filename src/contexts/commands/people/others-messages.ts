@@ -5,9 +5,8 @@
 import { textOf } from '../../../base/codec.ts';
 import { parseOr } from '../../../base/json.ts';
 import { seqsOf } from '../../../base/seq-ranges.ts';
-import { brokenCount } from '../../../messages/broken-answers.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
-import { responds } from '../../../messages/turns.ts';
+import { brokenCount, responds } from '../../../messages/turns.ts';
 import type { TurnChanges } from '../../records/commands.ts';
 import { decodeMessageRow } from '../../records/message.ts';
 import type { Target } from '../../records/outcome.ts';
