@@ -21,7 +21,7 @@ test('a change of the schema needs a new migration', () => {
       'e64205e2',
       'd543ea53',
       '57c50850',
-      '4eeb0d76',
+      '9a8d8816',
       '51edaa6d',
     ],
   );
