@@ -15,6 +15,9 @@ import { receiptOf } from '../end/receipt.ts';
 import { itemKeysOf, itemsOf, type Item } from './history.ts';
 import { kindOfMessage } from './message-kinds.ts';
 
+/** Two people may both say a shorter text, such as "Me too!". The key's role counts too. */
+const TELLING_KEY_CHARS = 32;
+
 export interface Caller {
   /** '': the request names nobody. */
   readonly person: string;
@@ -159,7 +162,7 @@ class Matcher {
 
   /**
    * The request's question is new, even if somebody else has said the same. It is not if the caller
-   * has posted it, or if a program that follows the room ends its history with it.
+   * has posted it. Nor is it if it comes next in the log, and is long or its program follows the room.
    */
   atEnd({ key, callId }: Item): StoredMessage | undefined {
     if (this.#own.keyAt(this.#next) === key) return undefined;
@@ -168,7 +171,8 @@ class Matcher {
     if (message === undefined || callId !== undefined) return message;
     const isNext = message === log.find(({ seq }) => seq > this.#seq);
     const isPosted = caller.authorOf(message) === caller.person;
-    return isPosted || (this.#followsRoom && isNext) ? message : undefined;
+    const isRepeated = isNext && (this.#followsRoom || key.length >= TELLING_KEY_CHARS);
+    return isPosted || isRepeated ? message : undefined;
   }
 
   /** Equal texts are the caller's where her next item is due, and otherwise somebody else's. */

@@ -51,6 +51,7 @@ async function play(turns: readonly string[], asking: Asking = {}) {
 const OPENING = ['bob Q1 > A1', 'bob Q1 A1 Q2 > A2', 'ada Q3 > A3'];
 const [FIRST, SECOND, HERS] = ['bob:Q1 bob:A1', 'bob:Q2 bob:A2', 'ada:Q3 ada:A3'];
 const ALL = `${FIRST} ${SECOND} ${HERS}`;
+const LONG = 'Where-is-the-parcel-with-the-number-4111?';
 
 /** The turns after OPENING, the log after them, and the last prompt if that is not the log. */
 const CASES: Record<string, [turns: string[], log: string, prompt?: string]> = {
@@ -85,6 +86,11 @@ const CASES: Record<string, [turns: string[], log: string, prompt?: string]> = {
   ],
   "the caller edits another's question": [['bob Q1 A1 Q2 A2 Q3b > A4'], `${ALL} bob:Q3b bob:A4`],
   "the caller says another's words": [['bob Q1 A1 Q2 A2 Q3 > A4'], `${ALL} bob:Q3 bob:A4`],
+  "the caller regenerates the answer to another's long question, right after his own turn": [
+    ['bob Q1 A1 Q2 A2 Q4 > A4', `cy ${LONG} > A5`, `bob Q1 A1 Q2 A2 Q4 A4 ${LONG} > A6`],
+    `${ALL} bob:Q4 bob:A4 cy:${LONG} cy:A5 cy:A6`,
+    'Q1 A1 Q2 A2 Q4 A4',
+  ],
   'a history has an answer that its asker has regenerated': [
     ['ada Q3 A3 Q4 > A4', 'ada Q3 A3 Q4 > A4b', 'bob Q1 A1 Q2 A2 Q3 A3 Q4 A4 Q5 > A5'],
     `${ALL} ada:Q4 ada:A4b bob:Q5 bob:A5`,
