@@ -20,3 +20,4 @@ export type { SpeltMessage } from './spelling/outline.ts';
 export { isPlainMessage } from './spelling/passages.ts';
 export { isThinking, outcomeOf, transcriptOf, type TranscriptMessage } from './transcript.ts';
 export { UNANSWERED } from './tools.ts';
+export { metadataOf } from './stored-parts.ts';

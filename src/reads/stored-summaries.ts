@@ -18,6 +18,7 @@ import {
   type Summarised,
 } from '../contexts/index.ts';
 import { partText } from '../messages/part-text.ts';
+import { metadataOf } from '../providers/index.ts';
 import { renderMessage, type SummariesQuery } from '../queries/index.ts';
 import { prefixIn, SUMMARY_SOURCE, type HistoryPrefix } from './history-prefix.ts';
 import { nextRow, settingsOf, shownRow, type PieceSettings } from './summary-piece.ts';
@@ -100,10 +101,6 @@ function firstLogged({ rows, context, header }: Summarised, seqs: Iterable<numbe
     if (isObject(receipt) && 'logged' in receipt) return prefixIn(receipt['logged']);
   }
   return undefined;
-}
-
-function metadataOf({ bytes, metadataStart, metadataEnd }: MessageRow): JsonObject {
-  return JSON.parse(Buffer.from(bytes.subarray(metadataStart, metadataEnd)).toString());
 }
 
 function goalOf(

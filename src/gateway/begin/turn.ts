@@ -24,7 +24,7 @@ import { admittedPayer } from '../plan/payer.ts';
 import { replacerOf, type Replacer } from '../plan/replaceable.ts';
 import { identityOf, keyedAnswer } from '../plan/retries.ts';
 import { settingsFor } from '../plan/settings.ts';
-import { isAnswer } from '../prompts/cut-request.ts';
+import { isAnswer } from '../../messages/tool-parts.ts';
 import { pausedTurnOf, type PausedTurn } from '../prompts/paused-turns.ts';
 import {
   hasSummaryPolicy,

@@ -22,3 +22,7 @@ export function kindOfMessage(message: ItemMessage): Kind {
   const hasOnlyResults = hasResults && ofTools.length === items.length;
   return kindOf({ speaker, hasOpenCalls: false, hasResults, hasOnlyResults });
 }
+
+export function isQuestion(message: ItemMessage): boolean {
+  return kindOfMessage(message) === 'question';
+}

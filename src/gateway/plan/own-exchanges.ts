@@ -15,7 +15,7 @@ import { receiptOf } from '../end/receipt.ts';
 import { itemKeysOf, itemsOf, type Item } from './history.ts';
 import { kindOfMessage } from './message-kinds.ts';
 
-/** Two people may both say a shorter text, such as "Me too!". The key's role counts too. */
+/** Two people may both say a shorter text, such as "Me too!". A key begins with the role. */
 const TELLING_KEY_CHARS = 32;
 
 export interface Caller {
@@ -161,8 +161,9 @@ class Matcher {
   }
 
   /**
-   * The request's question is new, even if somebody else has said the same. It is not if the caller
-   * has posted it. Nor is it if it comes next in the log, and is long or its program follows the room.
+   * The request's question is new, even if somebody else has said the same. It repeats a stored
+   * message only if the caller has posted that message, or if that message directly follows her
+   * history. In the second case, the text must be long, or her history must have others' messages.
    */
   atEnd({ key, callId }: Item): StoredMessage | undefined {
     if (this.#own.keyAt(this.#next) === key) return undefined;

@@ -28,7 +28,7 @@ import {
   type WritePlan,
 } from './log-changes.ts';
 import { itemsOf } from './history.ts';
-import { kindOfMessage } from './message-kinds.ts';
+import { isQuestion, kindOfMessage } from './message-kinds.ts';
 import { currentMessages } from './outdated-history.ts';
 import { ownExchanges, ownRequest, type Caller, type OwnRequest } from './own-exchanges.ts';
 import { withTranscripts } from './spoken-answers.ts';
@@ -248,8 +248,4 @@ function removalsOf(messages: readonly StoredMessage[]): WritePlan['edits'] {
 
 function isResponse(message: StoredMessage): boolean {
   return responds(kindOfMessage(message));
-}
-
-function isQuestion(message: StoredMessage): boolean {
-  return kindOfMessage(message) === 'question';
 }

@@ -13,13 +13,9 @@ import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { Choice, Protocol, Window } from '../protocols/protocol.ts';
 import { hasPassages } from './added-texts.ts';
-import {
-  chooseMessages,
-  estimateTexts,
-  isAnswer,
-  isCompaction,
-  isQuestion,
-} from './cut-request.ts';
+import { isAnswer } from '../../messages/tool-parts.ts';
+import { isQuestion } from '../plan/message-kinds.ts';
+import { chooseMessages, estimateTexts, isCompaction } from './cut-request.ts';
 
 /** A budget so large that a read returns the whole stored window. */
 const WHOLE_BUDGET = 2 ** 31 - 1;

@@ -28,7 +28,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isReference, isSystem, promptOf } from '../plan/log-changes.ts';
-import { kindOfMessage } from '../plan/message-kinds.ts';
+import { isQuestion } from '../plan/message-kinds.ts';
 import { StandingSteps } from './standing-steps.ts';
 
 /**
@@ -296,12 +296,6 @@ function stepAround(request: Messages, index: number): number[] {
   if (start === -1) return [];
   const end = request.findIndex((message, i) => i > index && !hasResults(message));
   return [...request.keys()].slice(start, end === -1 ? undefined : end);
-}
-
-export { hasResults, isAnswer };
-
-export function isQuestion(message: ItemMessage): boolean {
-  return kindOfMessage(message) === 'question';
 }
 
 function isText({ text }: JsonObject): boolean {

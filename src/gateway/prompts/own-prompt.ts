@@ -18,7 +18,7 @@ import {
 } from './cut-by-window.ts';
 import type { PausedTurn } from './paused-turns.ts';
 import { historyOf } from './when-to-use-summary.ts';
-import { isAnswer } from './cut-request.ts';
+import { isAnswer } from '../../messages/tool-parts.ts';
 import { withoutPrefill } from '../protocols/contents.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt, type Source } from './prompt.ts';

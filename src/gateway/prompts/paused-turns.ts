@@ -19,7 +19,7 @@ import type { RunningCall } from '../parts.ts';
 import type { UnstoredPrompt } from '../plan/log-changes.ts';
 import { withoutPrefill } from '../protocols/contents.ts';
 import { cutByWindow, storedSummary } from './cut-by-window.ts';
-import { isAnswer } from './cut-request.ts';
+import { isAnswer } from '../../messages/tool-parts.ts';
 import { withRequestsPrompt } from './prompt-in-window.ts';
 
 export interface PausedTurn {

@@ -16,7 +16,8 @@ import type { OpenTurn } from '../begin/turn.ts';
 import type { ModelCall } from '../call.ts';
 import { itemsOf, type Item } from '../plan/history.ts';
 import { promptOf } from '../plan/log-changes.ts';
-import { isAnswer, unansweredIn } from './cut-request.ts';
+import { isAnswer } from '../../messages/tool-parts.ts';
+import { unansweredIn } from './cut-request.ts';
 
 const ROLE = /^\w+: /;
 /** A result is recognised by so many characters of its beginning, which shortening keeps. */

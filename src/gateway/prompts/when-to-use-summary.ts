@@ -22,14 +22,9 @@ import { promptOf, type WritePlan } from '../plan/log-changes.ts';
 import type { CallSettings } from '../plan/settings.ts';
 import { bareAudioId } from '../plan/spoken-answers.ts';
 import { changesOf } from './changing-history.ts';
-import {
-  estimate,
-  estimateTexts,
-  hasResults,
-  isAnswer,
-  isCompaction,
-  isQuestion,
-} from './cut-request.ts';
+import { hasResults, isAnswer } from '../../messages/tool-parts.ts';
+import { isQuestion } from '../plan/message-kinds.ts';
+import { estimate, estimateTexts, isCompaction } from './cut-request.ts';
 
 /**
  * Summaries begin when the request's history takes this share of the budget that the newest

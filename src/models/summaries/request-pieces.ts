@@ -5,7 +5,8 @@
  *   log       Q1 A1 Q2 A2 Q3 A3 | Q4 A4 Q5     a summary is due up to the bar
  *   request   Q1 A1       Q3 A3 | Q4 A4 Q5     so it is made of Q1 A1 Q3 A3
  *
- * It extends the newest summary whose source the request still begins with, or else starts anew.
+ * If the request still begins with the text that an earlier summary was made of, the job extends
+ * the newest such summary. Otherwise it summarises from the first message.
  * Only the last piece is stored, because the others end at no point of the log.
  */
 import { nullOn } from '../../base/errors.ts';

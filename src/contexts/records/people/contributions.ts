@@ -217,7 +217,7 @@ export function contributorsIn({ contributions }: MessageRow): string[] {
 
 interface MessageWrite {
   readonly message: NewMessage;
-  /** The person who writes; '' for none. */
+  /** The id of the user who makes this write. Empty if the request names no user. */
   readonly sender: string;
   readonly keepsContent: boolean;
   readonly ownership: Ownership;
