@@ -4,7 +4,7 @@ import { findConversations, findMessages, isForRecall, isReachable } from 'diagn
 import type { Found, Result, Search } from 'diagnostics/search.ts';
 import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
-import { useState } from 'preact/hooks';
+import { useCallback, useMemo, useRef, useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
 import { hasPhrase, phrasesIn } from '../../src/messages/phrases.ts';
 import { access, covers } from '../access.ts';
@@ -15,6 +15,7 @@ import { marked } from '../marked.ts';
 import { linkTo, METADATA, route } from '../route.ts';
 import { filterChip, More, useLoaded, Waiting, type Html } from '../ui.ts';
 import { SCOPE } from './box.ts';
+import { useEdits } from './edits.ts';
 import { withoutEqualHits, type Folded, type Hit } from './equal-hits.ts';
 import { rangeOf, TimeRange, type Filters } from './time-range.ts';
 import { TitleLink } from './title-link.ts';
@@ -49,10 +50,13 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
   const isQuestion = isRanked && (q.endsWith('?') || phrasesIn(q).length > NAME_WORDS_MAX);
   const hasConversations = isCovered && context === undefined && !isQuestion;
   const { visit } = route.value;
+  const shown = useMemo(() => new Set<string>(), [visit]);
+  const isShown = useCallback((id: string) => shown.has(id), [shown]);
+  const edits = useEdits('', isShown);
   const section = (title: string, find: typeof findMessages): Html =>
     html`<section key=${title + visit}>
       <h2>${title}</h2>
-      <${Results} find=${find} search=${search} />
+      <${Results} find=${find} search=${search} shown=${shown} edits=${edits} />
     </section>`;
   return html`<div class="search-page">
     <h1>${q === '' ? 'Search' : html`Search for “<bdi>${q}</bdi>”`}</h1>
@@ -76,18 +80,37 @@ function ExactId({ id }: { readonly id: string }): Html | null {
   </p>`;
 }
 
-function Results({ find, search }: { find: typeof findMessages; search: Search }): Html {
-  const first = useLoaded((signal) => find({ ...search, signal }), []);
-  const [more, setMore] = useState<Found | null>(null);
-  const found = more ?? first.data;
-  if (found === null) return html`<${Waiting} ...${first} />`;
-  const next = async () => found.more?.().then(setMore);
+interface ResultsProps {
+  readonly find: typeof findMessages;
+  readonly search: Search;
+  /** Collects the ids of the results. When one of them is edited, `edits` rises. */
+  readonly shown: Set<string>;
+  readonly edits: number;
+}
+
+function Results({ find, search, shown, edits }: ResultsProps): Html {
+  const pages = useRef(1);
+  const load = async (signal: AbortSignal): Promise<Found> => {
+    let all = await find({ ...search, signal });
+    for (let page = 1; page < pages.current && all.more !== null; page++) all = await all.more();
+    return all;
+  };
+  const loaded = useLoaded(load, [edits]);
+  const [more, setMore] = useState<{ readonly after: Found | null; readonly found: Found }>();
+  const found = more?.after === loaded.data ? more.found : loaded.data;
+  if (found === null) return html`<${Waiting} ...${loaded} />`;
+  for (const { context } of found.results) shown.add(context);
+  const next = async (): Promise<void> => {
+    if (found.more === null) return;
+    setMore({ after: loaded.data, found: await found.more() });
+    pages.current++;
+  };
   const label = found.source === 'recent' ? 'Search further back' : 'Show more';
   return html`
     <p class=${found.searched.complete ? 'quiet' : 'notice'} role="status">
       ${found.results.length === 0 ? 'No match. ' : ''}${reachOf(found, search.since)}
     </p>
-    <ol class="found">
+    <ol class="found" key=${edits}>
       ${withoutEqualHits(found.results).map((row) => rowOf(row, search.q, found.source))}
     </ol>
     ${found.more === null ? null : html`<${More} load=${next}>${label}<//>`}

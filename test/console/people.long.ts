@@ -140,6 +140,24 @@ test("an erased person's messages leave the pages that are open", async () => {
   });
 });
 
+test("an erased person's words leave a search and a trace that are open", async () => {
+  await say('yard', 'bob', 'Bob has seen a numbat.');
+  for (const id of ['fay-own', 'yard']) await say(id, 'fay', 'My numbat is called Wombat.');
+  await say('porch', 'fay', 'Wombat is in the title.');
+  await say('porch', 'bob', 'A numbat on the porch.');
+  await browser.inOneView('#/search?q=numbat', KEY, async (search) => {
+    await search.getByRole('link', { name: 'Wombat is in the title.' }).waitFor();
+    const why = await search.context().newPage();
+    await why.goto(`${url}/console/#/conversations/yard/why?q=numbat`);
+    for (const page of [search, why]) await page.getByText('is called Wombat').first().waitFor();
+    await client.eraseContexts({ user: 'fay' });
+    for (const page of [search, why]) {
+      await page.getByText('Wombat').first().waitFor({ state: 'detached' });
+      await page.getByText('Bob has seen').first().waitFor();
+    }
+  });
+});
+
 test('an erasure says what goes whole and what in part, whatever the filters, and counts both', async () => {
   await browser.inAllViews('erasure-question', `${LIST}&prefix=ow`, async (page) => {
     await page.getByRole('button', { name: 'Erase …' }).click();
