@@ -24,6 +24,8 @@ interface ErasedPeopleOptions {
   readonly rows: Pick<Storage, 'get'>;
   readonly router: GroupRouter & Pick<Router, 'propose' | 'hasFormat'>;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  /** See src/cluster/format-gate.ts. */
+  readonly commandFormat: (deadline: number) => number | Promise<number>;
   readonly timeoutMs: number;
 }
 
@@ -63,10 +65,9 @@ export class ErasedPeople {
 
   /** A cluster has no register until all its nodes can decode these commands. */
   async #propose(command: CommandOf<'note_erasure'> | CommandOf<'undo_erasure'>): Promise<void> {
-    const { router } = this.#options;
-    // A node that has not heard from its cluster must propose and fail, rather than report success.
-    const knowsFormat = router.hasFormat(1);
-    if (knowsFormat && !router.hasFormat(firstFormatOf('erasedPeople'))) return;
+    const { router, commandFormat, timeoutMs } = this.#options;
+    const format = await commandFormat(performance.now() + timeoutMs);
+    if (format < firstFormatOf('erasedPeople')) return;
     const bytes = encodeForCluster(router, command);
     const reply = (await router.propose(ERASED_PEOPLE_GROUP, bytes, 'essential')) as Reply;
     accepted('', command.type, reply);
