@@ -1,5 +1,4 @@
 /** Follows the feed of changes for a list, while the tab is visible. */
-import type { Change } from 'client/types.ts';
 import { client } from '../api.ts';
 import { follow, POLL_MS } from '../live.ts';
 
@@ -7,7 +6,7 @@ import { follow, POLL_MS } from '../live.ts';
 export const RETRY_MS = 5000;
 
 export interface ListListener {
-  changed(change: Change): void;
+  changed(id: string, isPurged: boolean): void;
   /** Any context may have changed without a report. */
   missed(): void;
 }
@@ -27,7 +26,7 @@ export function followChanges(prefix: string, listener: ListListener): () => voi
         // The list may be older than the feed's beginning.
         if (cursor === undefined) listener.missed();
         cursor = batch.cursor;
-        for (const change of batch.changes) listener.changed(change);
+        for (const { id, status } of batch.changes) listener.changed(id, status === 'purged');
         if (!mayStay && !batch.has_more) return POLL_MS;
       }
       cursor = undefined;

@@ -2,7 +2,6 @@
  * Keeps a list of conversations current. While the reader holds it, its rows change in place or go,
  * and new rows and the new order wait.
  */
-import type { Change } from 'client/types.ts';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { explain } from '../api.ts';
 import { poll } from '../ui.ts';
@@ -80,8 +79,8 @@ class LiveList<List extends Listed> {
   start(): () => void {
     const { prefix } = this.#source;
     const missed = (): void => void (this.#hasMissed = true);
-    const changed = ({ id, status }: Change): void => {
-      this.#changed.set(id, status === 'purged');
+    const changed = (id: string, isPurged: boolean): void => {
+      this.#changed.set(id, isPurged);
       this.#isStale = true;
     };
     const stopReloads = poll(() => this.#inTurn(() => this.#step()));

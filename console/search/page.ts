@@ -4,7 +4,7 @@ import { findConversations, findMessages, isForRecall, isReachable } from 'diagn
 import type { Found, Result, Search } from 'diagnostics/search.ts';
 import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
-import { useCallback, useMemo, useRef, useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
 import { hasPhrase, phrasesIn } from '../../src/messages/phrases.ts';
 import { access, covers } from '../access.ts';
@@ -15,7 +15,7 @@ import { marked } from '../marked.ts';
 import { linkTo, METADATA, route } from '../route.ts';
 import { filterChip, More, useLoaded, Waiting, type Html } from '../ui.ts';
 import { SCOPE } from './box.ts';
-import { useEdits } from './edits.ts';
+import { useCurrent, useReports, type Reports } from './current.ts';
 import { withoutEqualHits, type Folded, type Hit } from './equal-hits.ts';
 import { rangeOf, TimeRange, type Filters } from './time-range.ts';
 import { TitleLink } from './title-link.ts';
@@ -50,13 +50,11 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
   const isQuestion = isRanked && (q.endsWith('?') || phrasesIn(q).length > NAME_WORDS_MAX);
   const hasConversations = isCovered && context === undefined && !isQuestion;
   const { visit } = route.value;
-  const shown = useMemo(() => new Set<string>(), [visit]);
-  const isShown = useCallback((id: string) => shown.has(id), [shown]);
-  const edits = useEdits('', isShown);
+  const reports = useReports('');
   const section = (title: string, find: typeof findMessages): Html =>
     html`<section key=${title + visit}>
       <h2>${title}</h2>
-      <${Results} find=${find} search=${search} shown=${shown} edits=${edits} />
+      <${Results} find=${find} search=${search} reports=${reports} />
     </section>`;
   return html`<div class="search-page">
     <h1>${q === '' ? 'Search' : html`Search for “<bdi>${q}</bdi>”`}</h1>
@@ -83,41 +81,46 @@ function ExactId({ id }: { readonly id: string }): Html | null {
 interface ResultsProps {
   readonly find: typeof findMessages;
   readonly search: Search;
-  /** Collects the ids of the results. When one of them is edited, `edits` rises. */
-  readonly shown: Set<string>;
-  readonly edits: number;
+  readonly reports: Reports;
 }
 
-function Results({ find, search, shown, edits }: ResultsProps): Html {
-  const pages = useRef(1);
+function Results({ find, search, reports }: ResultsProps): Html {
+  const shown = useRef({ pages: 1, ids: [] as string[] }).current;
   const load = async (signal: AbortSignal): Promise<Found> => {
     let all = await find({ ...search, signal });
-    for (let page = 1; page < pages.current && all.more !== null; page++) all = await all.more();
+    for (let page = 1; page < shown.pages && all.more !== null; page++) all = await all.more();
     return all;
   };
-  const loaded = useLoaded(load, [edits]);
+  const loaded = useCurrent(reports, load, () => shown.ids);
+  // Further pages count only as long as the search that they continue.
   const [more, setMore] = useState<{ readonly after: Found | null; readonly found: Found }>();
   const found = more?.after === loaded.data ? more.found : loaded.data;
   if (found === null) return html`<${Waiting} ...${loaded} />`;
-  for (const { context } of found.results) shown.add(context);
+  const results = found.results.filter(({ context }) => !reports.purged.has(context));
+  shown.ids = results.map(({ context }) => context);
   const next = async (): Promise<void> => {
     if (found.more === null) return;
     setMore({ after: loaded.data, found: await found.more() });
-    pages.current++;
+    shown.pages++;
   };
   const label = found.source === 'recent' ? 'Search further back' : 'Show more';
   return html`
     <p class=${found.searched.complete ? 'quiet' : 'notice'} role="status">
-      ${found.results.length === 0 ? 'No match. ' : ''}${reachOf(found, search.since)}
+      ${results.length === 0 ? 'No match. ' : ''}${reachOf(found, search.since)}
     </p>
-    <ol class="found" key=${edits}>
-      ${withoutEqualHits(found.results).map((row) => rowOf(row, search.q, found.source))}
+    <ol class="found">
+      ${withoutEqualHits(results).map((row) => rowOf(row, search.q, found.source, reports))}
     </ol>
     ${found.more === null ? null : html`<${More} load=${next}>${label}<//>`}
   `;
 }
 
-function rowOf({ result, hits }: Folded, q: string, source: Found['source']): Html {
+function rowOf(
+  { result, hits }: Folded,
+  q: string,
+  source: Found['source'],
+  reports: Reports,
+): Html {
   const { context, fields, messages, updated_at: changed } = result;
   const phrases = phrasesIn(q);
   const why = (snippet: string, matches: readonly string[]): string =>
@@ -135,12 +138,12 @@ function rowOf({ result, hits }: Folded, q: string, source: Found['source']): Ht
         <span class="quiet">${role === undefined ? '' : `${role}, `}${timeOf(at)}</span>
         ${matches.length === 0 ? null : html`<a href=${why(snippet, matches)}>Did the model know this?</a>`}
       </p>
-      ${others.length === 0 ? null : html`<${Others} others=${others} q=${sought} />`}
+      ${others.length === 0 ? null : html`<${Others} others=${others} q=${sought} reports=${reports} />`}
     </div>`;
   };
   return html`<li>
     <p class="search-facts">
-      <${TitleLink} key=${context} id=${context} href=${linkTo(['conversations', context])} />
+      <${TitleLink} key=${context} id=${context} changedAt=${reports.changedAt(context)} href=${linkTo(['conversations', context])} />
       ${changed === undefined || messages.length > 0 ? null : html`<span class="quiet">changed ${timeOf(changed)}</span>`}
     </p>
     ${fields.length === 0 ? null : html`<p class="search-facts">${fields.map(field)}</p>`}
@@ -149,11 +152,17 @@ function rowOf({ result, hits }: Folded, q: string, source: Found['source']): Ht
   </li>`;
 }
 
-function Others({ others, q }: { readonly others: Hit['others']; readonly q: string }): Html {
+interface OthersProps {
+  readonly others: Hit['others'];
+  readonly q: string;
+  readonly reports: Reports;
+}
+
+function Others({ others, q, reports }: OthersProps): Html {
   // Each title costs a request, so they are loaded when the list is opened.
   const [isOpen, setOpen] = useState(false);
   const link = ({ context, seq }: Hit['others'][number]): Html =>
-    html`<p class="search-facts"><${TitleLink} id=${context} href=${linkTo(['conversations', context], { seq, q })} /></p>`;
+    html`<p class="search-facts"><${TitleLink} key=${context} id=${context} changedAt=${reports.changedAt(context)} href=${linkTo(['conversations', context], { seq, q })} /></p>`;
   return html`<details onToggle=${() => setOpen(true)}>
     <summary class="quiet">The same passage is in ${counted(others.length, 'more conversation')}</summary>
     ${isOpen ? others.map(link) : null}

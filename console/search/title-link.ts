@@ -5,9 +5,16 @@ import { titleOf } from '../conversations/context-facts.ts';
 import { loadFirstQuestion } from '../conversations/list-rows.ts';
 import { useLoaded, type Html } from '../ui.ts';
 
+interface Props {
+  readonly id: string;
+  readonly href: string;
+  /** The title is read again when this changes. */
+  readonly changedAt: number;
+}
+
 /** Shows the id until the title has come, and if there is none. */
-export function TitleLink({ id, href }: { readonly id: string; readonly href: string }): Html {
-  const { data: title } = useLoaded((signal) => loadTitle(id, signal), [id]);
+export function TitleLink({ id, href, changedAt }: Props): Html {
+  const { data: title } = useLoaded((signal) => loadTitle(id, signal), [id, changedAt]);
   return html`<a class="search-title" href=${href} dir="auto">${title || id}</a>
     ${title && html`<code class="quiet">${id}</code>`}`;
 }

@@ -11,12 +11,11 @@ import {
 import { tracePhrase, type Answer, type Mention, type Trace } from 'diagnostics/why.ts';
 import type { TraceQuery } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
-import { useCallback } from 'preact/hooks';
 import { client } from '../api.ts';
 import { marked } from '../marked.ts';
 import { linkTo, route } from '../route.ts';
-import { useEdits } from '../search/edits.ts';
-import { useLoaded, Waiting, type Html, type PageProps } from '../ui.ts';
+import { useCurrent, useReports } from '../search/current.ts';
+import { Waiting, type Html, type PageProps } from '../ui.ts';
 import { PhraseForm } from './phrase-form.ts';
 
 const COLOURS = {
@@ -51,11 +50,10 @@ export function WhyPage({ id, query }: PageProps): Html {
 }
 
 function Result({ id, phrase, toSeq }: TraceQuery): Html {
-  const isShown = useCallback((changed: string) => changed === id, [id]);
-  const edits = useEdits(id, isShown);
-  const loaded = useLoaded(
+  const loaded = useCurrent(
+    useReports(id),
     (signal) => tracePhrase(client.value, { id, phrase, toSeq, signal }),
-    [edits],
+    () => [id],
   );
   const trace = loaded.data;
   if (trace === null) return html`<${Waiting} ...${loaded} />`;

@@ -158,6 +158,18 @@ test("an erased person's words leave a search and a trace that are open", async 
   });
 });
 
+test('a search that cannot be repeated shows the error in place of its old results', async () => {
+  await say('shed', 'gil', 'The bilby sleeps.');
+  await browser.inOneView('#/search?q=bilby', KEY, async (page) => {
+    await page.getByRole('link', { name: 'Message #1' }).waitFor();
+    const json = { error: 'invalid_request', message: 'No search now.' };
+    await page.route('**/v1/search/recent*', (route) => route.fulfill({ status: 400, json }));
+    await say('shed', 'gil', 'It wakes.');
+    await page.getByText('No search now.').waitFor();
+    assert.equal(await page.getByText('sleeps').count(), 0);
+  });
+});
+
 test('an erasure says what goes whole and what in part, whatever the filters, and counts both', async () => {
   await browser.inAllViews('erasure-question', `${LIST}&prefix=ow`, async (page) => {
     await page.getByRole('button', { name: 'Erase …' }).click();
