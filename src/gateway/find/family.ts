@@ -110,7 +110,7 @@ export async function sharesOnlyOpening(
 
 /**
  * Whether the stored messages count as one exchange. Earlier exchanges that the program has made up
- * are ignored in two cases: the request repeats none of their answers, because it only quotes the last
+ * are ignored in two cases: the request repeats none of them, because it only quotes the last
  * exchange as an example; or they are few and a greeting follows, so that all its chats begin alike.
  */
 function isOpening(messages: readonly StoredMessage[], request: AnchoredRequest): boolean {
@@ -126,7 +126,12 @@ function isOpening(messages: readonly StoredMessage[], request: AnchoredRequest)
     .some((each) => receiptOf(each) || each.metadata?.[COPY_FIELD]);
   if (hadTurn) return false;
   const sentKeys = new Set(itemKeysOf(request.messages.slice(0, request.end)));
-  const madeUp = items.slice(0, items.indexOf(question)).filter(({ isAnswer }) => isAnswer);
-  if (!madeUp.some(({ key }) => sentKeys.has(key))) return true;
+  const madeUp = items.slice(0, items.indexOf(question));
+  // An answer counts only with its question, since different examples may have the same label.
+  const isRepeated = madeUp.some(
+    ({ isAnswer, key }, i) =>
+      isAnswer && sentKeys.has(key) && sentKeys.has(madeUp[i - 1]?.key ?? ''),
+  );
+  if (!isRepeated) return true;
   return keyMayRecur(question.key, 'word') && questions.length <= 1 + MADE_UP_MAX;
 }

@@ -237,10 +237,17 @@ export class AppSearch {
     return !('user_id' in this.#call.owner || 'session_id' in this.#call.owner);
   }
 
-  /** The request's answers, without a first one that strangers may share. */
+  /**
+   * The answers by which the request may find its family, without a first one that strangers may
+   * share. A history that is too short for a rewind counts here if it is personal, such as
+   * "My PIN is 4711" and "Noted.", so that the chat's erasure reaches its copy.
+   */
   get #ownAnswers() {
     const { answers } = this.#hasher;
-    return this.#isAnonymous ? answers.slice(0, -1) : answers;
+    return (this.#isAnonymous ? answers.slice(0, -1) : answers).map((answer) => ({
+      ...answer,
+      isDistinctive: answer.isDistinctive || !mayBeAnybodys(this.#messages, answer.end),
+    }));
   }
 
   #familyAt(found: Anchored): Kin {

@@ -301,11 +301,33 @@ test('a history that arrives whole is more than a first exchange', async () => {
 
 test('calls that take one answer as an example are unrelated chats', async () => {
   const labelled = [user(CARD), assistant('billing'), user('Where is my parcel?')];
-  const { history } = await turn('examples', labelled, 'It belongs to the shipping team.');
-  const ids = new Set<string>();
-  for (const ticket of ['Ticket 1', 'Ticket 2', 'Ticket 3'])
-    ids.add((await turn('examples', [...history.slice(-2), user(ticket)], `Done: ${ticket}`)).id);
-  assert.equal(ids.size, 3);
+  for (const other of [[], [user('Invoice 7 is wrong'), assistant('billing')]]) {
+    const app = `examples-${other.length}`;
+    const { history } = await turn(app, labelled, 'It belongs to the shipping team.');
+    const examples = [...other, ...history.slice(-2)];
+    const ids = new Set<string>();
+    for (const ticket of ['Ticket 1', 'Ticket 2', 'Ticket 3'])
+      ids.add((await turn(app, [...examples, user(ticket)], `Done: ${ticket}`)).id);
+    assert.equal(ids.size, 3);
+  }
+});
+
+test("the copy of a short opening joins its user's family, unless it is a greeting", async () => {
+  for (const [opening, status] of [
+    [CARD, 404],
+    ['Hi', 200],
+  ] as const) {
+    const app = `short-${status}`;
+    model.next.push((seen) => say(seen, 'Noted.'));
+    const first = await post(app, { messages: [user(opening)] }, ADA);
+    const history = [user(opening), assistant('Noted.')];
+    const { id } = await turn(app, [...history, user('Q2')], 'A2', ADA);
+    assert.equal(id, first.headers.get('fastpaca-context'));
+    const copy = await turn(app, [...history, user('Edited')], 'B', ADA);
+    assert.notEqual(copy.id, id);
+    await send('DELETE', `${id}?purge=true`);
+    assert.equal(await statusOf('GET', copy.id), status);
+  }
 });
 
 test('a question that was refused follows the greeting too', async () => {
