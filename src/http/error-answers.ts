@@ -111,7 +111,7 @@ export function unknownCall({ method, url, headers }: FastifyRequest): ApiError 
   const refusal = headers['sec-websocket-key'] === undefined ? null : webSocketRefusal(url);
   if (method !== 'POST' && url.startsWith('/v1/responses/')) return new ApiError('not_found', 'There is no such response. Its id was not made by this store, or the response was not stored.');
   if (hasWrongBase({ method, url, headers })) return new WrongBase(method);
-  return refusal ?? new ApiError('not_found', `There is no ${method} at this path. GET /openapi.json lists every call.`);
+  return refusal ?? new ApiError('not_found', `There is no ${method} at this path. Write a slash in an id as %2F. GET /openapi.json lists every call.`);
 }
 
 export function unsupportedMediaType(): ApiError {

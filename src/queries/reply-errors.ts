@@ -55,7 +55,7 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
     case 'context_tombstoned':
       return new ApiError('context_tombstoned', `Context ${quotedId(id)} was deleted. It can be read but not changed. POST /v1/contexts/:id/undelete makes it active again.`);
     case 'context_purged':
-      return new ApiError('context_purged', `Context ${quotedId(id)} was erased. Only an operator can bring it back, from a backup. Use another id.`);
+      return new ApiError('context_purged', `Context ${quotedId(id)} was erased, or has expired. Only an operator can bring it back, from a backup. Use another id.`);
     case 'context_lost':
       return contextLost(id);
     case 'erasures_pending':
