@@ -73,9 +73,10 @@ function Window({ id, version }) {
   useEffect(() => void (version > 0 && client.context(id).window().then(setSent, console.error)), [version]);
   if (sent === null) return html`<footer />`;
   const summary = sent.messages.find(({ seq }) => seq === undefined);
-  const share = summary ? `a summary and ${sent.messages.length - 1}` : sent.messages.length;
+  const count = sent.messages.length - (summary ? 1 : 0);
+  const share = summary ? `a summary and ${count}` : count;
   return html`<footer>
-    The model gets ${share} messages: ${sent.used_tokens} of ${sent.token_budget} tokens.
+    The model gets ${share} ${count === 1 ? 'message' : 'messages'}: ${sent.used_tokens} of ${sent.token_budget} tokens.
     ${sent.needs_compaction && ' The model has not summarised the older ones yet.'}
     ${summary && html`<details><summary>Show the summary</summary><p>${textOf(summary)}</p></details>`}
   </footer>`;
