@@ -176,6 +176,8 @@ test('one user is erased on all nodes and in the archive, within the scope of th
     assert.equal((await erase(query)).status, 400, query);
   }
   assert.equal((await erase('?purge=true&prefix=out')).status, 403);
+  const long = `?purge=true&prefix=app&metadata.user=${'u'.repeat(300)}`;
+  assert.equal((await erase(long)).status, 204);
   const query = '?metadata.user=u-17&purge=true';
   const first = await erase(query);
   assert.deepEqual(

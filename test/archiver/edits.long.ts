@@ -111,6 +111,9 @@ describe('edits of archived conversations', () => {
         let named = 0;
         const windows = new Map<number, string>();
         const erased: number[] = [];
+        /** The last seq that each summary may retell, and the summaries that went with an erasure. */
+        const summaries = new Map<string, number>();
+        const lost = new Set<string>();
         for (const [i, step] of steps.entries()) {
           clockMs += 20_000;
           const before = headerOf(id);
@@ -127,6 +130,7 @@ describe('edits of archived conversations', () => {
           } else if (step.what === 'remove' || step.what === 'erase') {
             const erase = step.what === 'erase';
             if (erase) erased.push(seq);
+            if (erase && seq > 0) for (const [text, last] of summaries) if (last >= seq) lost.add(text);
             await node.store.removeMessage(id, { seq, id: '' }, { ifVersion: -1, erase }).catch((error: unknown) => (erase && seq > 0 ? assert.fail(String(error)) : refused(error)));
             list = list.filter((one) => one.seq !== seq);
           } else if (step.what === 'rewind') {
@@ -142,6 +146,8 @@ describe('edits of archived conversations', () => {
             lastSeq = list.length;
             windows.clear();
             erased.length = 0;
+            lost.clear();
+            for (const text of summaries.keys()) summaries.set(text, lastSeq);
           } else if (step.what === 'upsert') {
             const place = named === 0 || !list.some((one) => one.seq === named) ? ++lastSeq : named;
             await node.store.append(id, bodyOf({ messages: [{ ...said(`${i} upserted`), id: 'named' }], upsert: true }), null);
@@ -155,7 +161,8 @@ describe('edits of archived conversations', () => {
           } else if (step.what === 'settings') {
             await node.store.put(id, small(3 + (i % 8)));
           } else if (step.what === 'compact') {
-            await node.store.compact(id, bodyOf({ replacement: [said('summary')] }));
+            summaries.set(`summary ${i}`, lastSeq);
+            await node.store.compact(id, bodyOf({ replacement: [said(`summary ${i}`)] }));
           } else {
             await settled(id);
           }
@@ -169,7 +176,8 @@ describe('edits of archived conversations', () => {
         for (const [atVersion, window] of windows) {
           const read = await node.store.reads.read(id, { verb: 'window', query: { ...NOW, atVersion, revision: JSON.parse(window).config_revision } }, 'linearizable').then(({ body }) => body.toString(), String);
           // No erasure job runs here, but reads from the archive already leave out what is erased.
-          if (erased.some((seq) => window.includes(`"seq":${seq},`) || window.includes('"text":"summary"')) && /no longer available/.test(read)) continue;
+          const isErased = erased.some((seq) => window.includes(`"seq":${seq},`)) || lost.values().some((text) => window.includes(`"${text}"`));
+          if (isErased && /no longer available/.test(read)) continue;
           assert.equal(read, window, `version ${atVersion}`);
         }
       }),

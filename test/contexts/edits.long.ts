@@ -202,8 +202,10 @@ class Editor {
     const isLost = answer.json['error'] === 'conflict';
     assert.ok(answer.status < 300 || isLost, `${method} ${this.id}${path}: ${answer.text}`);
     const version = Number(answer.json[isLost ? 'found' : 'version']);
-    // Any change but an append also withdraws a replacement that may retell the message, by a compaction.
-    const isWithdrawal = (path !== '/messages' || 'upsert' in (body ?? {})) && version === this.version + versions + 1;
+    // An edit, a removal or an erasure may withdraw a compaction, which takes a version.
+    const replaces = 'upsert' in (body ?? {}) && this.log.has(this.named);
+    const mayWithdraw = path.startsWith('/messages/') || path.includes('erase=true') || replaces;
+    const isWithdrawal = mayWithdraw && version === this.version + versions + 1;
     if (!isWithdrawal) assert.equal(version, this.version + versions, `${method} ${this.id}${path}: ${answer.text}`);
     this.version = version;
   }

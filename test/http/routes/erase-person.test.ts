@@ -89,3 +89,9 @@ for (const [id, metadata, query] of [
     );
   });
 }
+
+test('the register of erased people refuses a malformed digest, and names it', async () => {
+  const payload = { digests: ['a'.repeat(22), `${'a'.repeat(21)}/`] };
+  const answer = await app.inject({ method: 'POST', url: '/v1/cluster/restore/erasures', payload });
+  assert.deepEqual([answer.statusCode, answer.json().path], [400, 'digests[1]']);
+});
