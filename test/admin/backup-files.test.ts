@@ -16,7 +16,10 @@ const CHUNKS = ['first', 'second'].map(
 );
 
 /** Only group 0 has chunks. `refused`: a group that cannot be copied. */
-function save(folder: string, { command = 12, refused = -1, withoutArchive = true } = {}) {
+function save(
+  folder: string,
+  { command = 12, refused = -1, withoutArchive = true, rounds = 1 } = {},
+) {
   const fetch: typeof globalThis.fetch = async (url, init) => {
     const [, group] = /groups\/(\d+)/.exec(String(url)) ?? [];
     if (group === undefined)
@@ -25,8 +28,14 @@ function save(folder: string, { command = 12, refused = -1, withoutArchive = tru
     const frames = group === '0' ? CHUNKS.map((chunk) => frame(chunk)) : [];
     const snapshot = Buffer.concat([...frames, frame(), Buffer.from(END)]);
     if (!wantsArchive(init?.headers ?? {})) return new Response(snapshot);
-    const round = [snapshot, ...frames, frame(), frame(Buffer.from('{"next":"end"}'))];
-    return new Response(Buffer.concat([frame(Buffer.from(WITH_ARCHIVED)), ...round]));
+    // Each round sends its share of the archived blocks.
+    const sent = Array.from({ length: rounds }, (_, round) => [
+      snapshot,
+      ...frames.filter((_block, i) => i % rounds === round),
+      frame(),
+      frame(Buffer.from(JSON.stringify({ next: round < rounds - 1 ? 'round' : 'end' }))),
+    ]);
+    return new Response(Buffer.concat([frame(Buffer.from(WITH_ARCHIVED)), ...sent.flat()]));
   };
   return backup({ urls: ['http://127.0.0.1:1'], apiKey: '', fetch, folder, withoutArchive });
 }
@@ -71,6 +80,14 @@ test('a resumed backup keeps the archive, although a crash has lost an empty fil
     archived?.map(({ name }) => name),
     ['archived-000.zst'],
   );
+});
+
+test('a further round replaces the snapshot, and adds to the archived messages', async () => {
+  const [once, twice] = [newDirectory(), newDirectory()];
+  await save(once, { withoutArchive: false });
+  await save(twice, { withoutArchive: false, rounds: 2 });
+  for (const name of ['group-000.zst', 'archived-000.zst'])
+    assert.ok(readFileSync(join(twice, name)).equals(readFileSync(join(once, name))), name);
 });
 
 test('the names of the files are on disk before the manifest, and it before the end', async (t) => {

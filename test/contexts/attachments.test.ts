@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
-import { findReferences, PIECE_BYTES, readAttachment, referenceText, type Command } from '../../src/contexts/index.ts';
+import { ATTACHMENT_BYTES_MAX, findReferences, PIECE_BYTES, readAttachment, referenceText, type Command } from '../../src/contexts/index.ts';
 import { append, codeOf, compact, created, MemoryRows, message, user, type Part } from '../support/contexts-fixture.ts';
 
 const START = 1_700_000_000_000;
@@ -33,6 +33,12 @@ describe('attachments', () => {
     assert.deepEqual(next(rows, pieces[0]), [3, true]);
     assert.deepEqual([readAttachment(rows, 'c', sha)?.pieceCount, piecesIn(rows)], [3, 3]);
     assert.equal(codeOf(new MemoryRows().run(pieces[0] ?? assert.fail()).reply), 'context_not_found');
+  });
+
+  it('may have the largest size, and no byte more', () => {
+    const first = { type: 'attach', context: 'c', sha: 'a'.repeat(64), piece: 0, content: new Uint8Array(PIECE_BYTES) } as const;
+    assert.deepEqual(next(created(), { ...first, bytes: ATTACHMENT_BYTES_MAX }), [1, false]);
+    assert.deepEqual(next(created(), { ...first, bytes: ATTACHMENT_BYTES_MAX + 1 }), ['invalid_command']);
   });
 
   it('must be whole before a message refers to them', () => {

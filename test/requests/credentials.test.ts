@@ -11,6 +11,7 @@ const HOLDERS: Record<string, (secret: string) => object> = {
   "an MCP server's token": (authorization) => [{ type: 'mcp', authorization }],
   'its headers': (secret) => [{ type: 'mcp', headers: { 'X-Own-Name': secret } }],
   'its URL': (secret) => [{ server_url: `https://${secret}@a.example/mcp?v=2&api_key=${secret}` }],
+  'its environment': (secret) => [{ type: 'mcp', env: { CRM_LOGIN: secret } }],
   "Anthropic's mcp_servers": (secret) => ({
     mcp_servers: [{ type: 'url', name: 'crm', authorization_token: secret }],
   }),

@@ -144,6 +144,16 @@ test("the operator's price covers only the usage that it has a rate for, unless 
   }
 });
 
+test("the context's cache lifetime does not apply to a call that reports 12-hour writes", async () => {
+  const rates = { input_mtok: 10, output_mtok: 0, cache_write_mtok: 20, cache_write_12h_mtok: 50 };
+  const own = await Prices.load(parsePrices({ 'gpt-5': { ...rates, cache_write_1h_mtok: 30 } }));
+  const cache_write_tokens_details = { ttl_30m_tokens: 4000, ttl_12h_tokens: 2000 };
+  const written = { cached_tokens: 0, cache_write_tokens: 6000, cache_write_tokens_details };
+  const report = { model: 'gpt-5', usage: { ...TOKENS, input_tokens_details: written } };
+  const usage = await readReport(report);
+  assert.equal(own.usdOf('gpt-5', { ...WHEN, ttlSeconds: 3600, usage }), 1.12);
+});
+
 test('a call that was stored without the mark of extras keeps its price', () => {
   const { details, ...counts } = plainCall({ id: 'a', inputTokens: 1000 });
   const units = ['input_tokens', 'input_audio_tokens'].map((name) => ({ name, count: 1000 }));

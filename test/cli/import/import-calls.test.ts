@@ -54,3 +54,20 @@ test('a request has about a megabyte of messages', async () => {
   await addFirst();
   assert.equal(appended.length, 2);
 });
+
+test('conversations share a call only within their tenant', () => {
+  const plan = new Plan({});
+  const entry = {
+    message: { role: 'assistant', parts: [{ type: 'text', text: 'Hello.' }] },
+    usage: { id: 'msg_01XFDUDYJgAACzvnptvVoYEL', model: 'm', usage: { input_tokens: 9 } },
+  };
+  for (const [copy, tenant] of ['acme', 'acme', 'globex'].entries()) {
+    const origin = { place: 'chats', format: 'conversations', copy, source: 1 };
+    plan.add(`chat-${copy}`, { arrangement: 'list', entries: [entry], tenant }, origin);
+  }
+  const calls = [...plan.conversations()].flatMap((chat) => [...chat.calls.values()].flat());
+  assert.deepEqual(
+    calls.map(({ origin }) => plan.sharedCalls.has(origin)),
+    [true, true, false],
+  );
+});

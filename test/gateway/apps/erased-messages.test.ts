@@ -65,6 +65,18 @@ for (const [name, change] of Object.entries(PROGRAMS)) {
   });
 }
 
+test('an erased question stays out of the records if another has the same text', async () => {
+  let history: Message[] = [];
+  for (const question of ['Q0', 'Yes', 'Q2', 'Yes'])
+    history = await ask('twin', [...history, user(question)], telling(`A${history.length}`), ADA);
+  const id = (await contextsOf('twin'))[0]?.id;
+  await call(`${url}/v1/contexts/${id}/messages/3?erase=true`, 'DELETE');
+  await ask('twin', [...history, user('Q4')], telling('B'), ADA);
+  const [only, ...others] = await contextsOf('twin');
+  assert.deepEqual([only?.texts.filter((text) => text === 'Yes'), others], [['Yes'], []]);
+  assert.ok(!(await recordsOf(id)).includes('"Yes"'));
+});
+
 test('a fork after the erased question leaves it out, and is purged with its chat', async () => {
   const { id, history } = await erasedChat('fork', 0);
   await ask('fork', [...history.slice(0, 4), user('Edited')], telling('B'), ADA);

@@ -53,6 +53,17 @@ test('a model of unknown size lifts the budget only if it answers', async () => 
   }
 });
 
+test('a failed call of an unknown model leaves a model that was set meanwhile', async () => {
+  await post('reset', ask('Q'));
+  const arriving = nextCall();
+  const mistyped = post('reset', ask('Q2', { model: 'gtp-4o' }));
+  const seen = await arriving;
+  assert.equal((await call(`${url}/v1/contexts/reset`, 'PUT', { model: 'gpt-5' })).status, 200);
+  json(seen, { error: { message: 'No such model' } }, 404);
+  assert.equal((await mistyped).status, 404);
+  assert.equal((await get('reset'))['model'], 'gpt-5');
+});
+
 test('a refusal is recorded with its code and without its text, and is in no sum', async () => {
   model.next.push((seen) =>
     json(seen, { error: { message: 'Private', code: 'rate_limit_exceeded' } }, 429),
