@@ -11,7 +11,7 @@ import {
   trimmedRanges,
   unarchivedHeader,
 } from '../../src/contexts/records/archive/archive-marks.ts';
-import { created } from '../support/contexts-fixture.ts';
+import { append, created, policy, user } from '../support/contexts-fixture.ts';
 import { apply } from '../../src/contexts/index.ts';
 
 type Change = { readonly [Field in keyof ContextHeader]?: unknown };
@@ -112,6 +112,21 @@ test('restored messages leave after a minute, if the archive has them as they ar
     hasTrimmable(headerWith({ ...ARCHIVED, trimmedSeq: 990, untrimmed: [3, 5] }), 0),
     true,
   );
+});
+
+test('the minute of a restored message begins with its return', () => {
+  const rows = created({ policy: policy({ limit: 2, pin: false }) }, [user()]);
+  const row = rows.get('message', 'c', 1) ?? assert.fail();
+  rows.run(append(Array.from({ length: 6 }, () => user())));
+  const acks = [{ ...ACK, upto: 7, version: rows.head.version }];
+  const staysAt = (stampMs: number): boolean => {
+    rows.run({ type: 'ack_archived', context: 'c', acks, tailKeep: 1 }, stampMs);
+    return rows.get('message', 'c', 1) !== undefined;
+  };
+  assert.equal(staysAt(NOW), false);
+  const messages = [{ seq: 1, row }];
+  rows.run({ type: 'restore_messages', context: 'c', messages, erasedVersion: 0 }, NOW);
+  assert.deepEqual([NOW + 59_999, NOW + 60_000].map(staysAt), [true, false]);
 });
 
 test('only the archive has the messages up to the trimmed mark, but for those that stayed', () => {

@@ -1,6 +1,6 @@
 /** Reads before, during and after writes; groups, facts, damage and disk space. */
 import assert from 'node:assert/strict';
-import { stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -76,6 +76,21 @@ describe('storage', () => {
     assert.deepEqual(await storage.keys(GROUP, 'message', 'c', { after: null, limit: 100 }), keys);
     await reopen();
     assert.deepEqual(keys.map((key) => get(key)), expected);
+  });
+
+  it('an emptied write-ahead log leaves the next open nothing to replay', async () => {
+    const loggedBytes = async (): Promise<number> => {
+      const logs = (await readdir(join(directory, 'db'))).filter((name) => name.endsWith('.log'));
+      const files = await Promise.all(logs.map((name) => stat(join(directory, 'db', name))));
+      return files.reduce((sum, { size }) => sum + size, 0);
+    };
+    put(1, 'kept');
+    await write(storage, part({}));
+    assert.ok((await loggedBytes()) > 0);
+    await storage.emptyWriteAheadLog();
+    assert.equal(await loggedBytes(), 0);
+    await reopen();
+    assert.equal(get(1), 'kept');
   });
 
   it('pages of keys are complete, with unwritten rows too', async () => {

@@ -55,6 +55,18 @@ test('an erasure sets no fence by age', async (t) => {
   assert.equal(propose.mock.callCount(), 0);
 });
 
+test('an erasure by age does not wait for a context with an open draft', async () => {
+  const erasure = 'DELETE /contexts?purge=true&prefix=idle-&updated_before=2026-01-06';
+  await play(
+    app,
+    'idle-1',
+    `PUT ~ {} => 201
+    ${erasure} => 202
+    POST ~/drafts {id: d} => 201
+    ${erasure} => 204`,
+  );
+});
+
 test('an erasure warns only if it covers a context that is older than authors', async () => {
   await play(app, '', 'PUT /contexts/new-1 {} => 201');
   // As in earlier releases, this write has no origin.

@@ -28,6 +28,21 @@ test('a running call is not called failed', () => {
   assert.deepEqual(withBackgroundResults(window, started), [QUESTION, ...started]);
 });
 
+test('each running call of a step with parallel calls stays running', () => {
+  const calls: ModelMessage = {
+    role: 'assistant',
+    content: ['a', 'b'].map((toolCallId) => ({
+      type: 'tool-call',
+      toolCallId,
+      toolName: 'f',
+      input: {},
+    })),
+  };
+  const own = [calls, tool(result('a', 'started', 'running'), result('b', 'started', 'running'))];
+  const window = [QUESTION, calls, tool(result('a', 'No result'), result('b', 'No result'))];
+  assert.deepEqual(withBackgroundResults(window, own), [QUESTION, ...own]);
+});
+
 test('the outcome stays behind the step in which it came', () => {
   const own = [...started, ...waited, outcome];
   const window = [QUESTION, call('slow'), tool(result('slow', 'deployed')), ...waited];
