@@ -87,6 +87,10 @@ class Transcripts:
         # LangGraph calls a saver from several threads.
         self._lock = threading.RLock()
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A copy of a saver begins with an empty cache, because a lock cannot be copied."""
+        return Transcripts, ()
+
     def loaded(self, context_id: str, checkpoint: Checkpoint, *, is_flagged: bool) -> None:
         digests = _digests(messages_of_state(checkpoint)) if is_flagged else {}
         with self._update(context_id, checkpoint["id"]) as known:
