@@ -23,10 +23,10 @@ RUN npm pkg delete scripts.prepare \
   && npm ci --omit=dev --no-audit --no-fund \
   && npm pkg delete devDependencies --workspaces --include-workspace-root \
   && npm sbom --sbom-format=cyclonedx --sbom-type=application > sbom.cdx.json
-# What a server never reads: types, source maps, C++ sources and binaries of other systems. The native addon has to load
-# here, so that a platform without a binary fails the build and not the start.
+# What a server never reads: types, source maps, C++ sources, binaries of other systems, and three further copies of the
+# tokenizer's tables. The native addon has to load here, so that a platform without a binary fails the build, not the start.
 RUN find node_modules -type f \( -name '*.map' -o -name '*.d.ts' -o -name '*.d.cts' -o -name '*.d.mts' \) -delete \
-  && rm -rf node_modules/classic-level/deps \
+  && rm -rf node_modules/classic-level/deps node_modules/js-tiktoken/dist/index.* node_modules/js-tiktoken/dist/ranks/*.cjs \
   && find node_modules/classic-level/prebuilds -mindepth 1 -maxdepth 1 -not -name "linux-$(node -p process.arch)*" -exec rm -rf {} + \
   && node -e "import('classic-level').then(() => undefined)"
 COPY LICENSE ./
