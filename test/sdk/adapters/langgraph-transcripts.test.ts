@@ -2,7 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { lacksTranscript } from '../../../cli/src/threads.ts';
-import { Transcripts } from '../../../sdk/src/adapters/langchain/transcripts.ts';
+import {
+  appendWithTranscript,
+  Transcripts,
+} from '../../../sdk/src/adapters/langchain/transcripts.ts';
+import { FastpacaError } from '../../../sdk/src/client/errors.ts';
+import type { NewMessage } from '../../../sdk/src/client/types.ts';
 import { isCheckpointRow } from '../../../src/messages/roles.ts';
 
 const said = (id: string, content = id) => ({ id, role: 'user', content });
@@ -57,4 +62,61 @@ test("a thread is readable if its root's newest checkpoint is flagged, and it ha
   assert.equal(lacksTranscript([flagged, message, row({ namespace: 'inner' })]), false);
   assert.equal(lacksTranscript([flagged, message, row({ namespace: '' })]), true);
   assert.equal(lacksTranscript([flagged]), true);
+});
+
+test("a delta channel's replayed messages are sent only if its checkpoint is not flagged", () => {
+  const added = [false, true].map((isFlagged) => {
+    const transcripts = new Transcripts();
+    transcripts.loaded('t', checkpointOf('1'), isFlagged);
+    const writes = [['task', 'messages', said('b')] as const];
+    transcripts.replayed('t', '1', { messages: { seed: [said('a')], writes } });
+    transcripts.wrote('t', '1', [['task', 'messages', [said('b'), said('c')]]], 'path');
+    return step(transcripts);
+  });
+  assert.deepEqual(added, [
+    [['message:a', 'message:b', 'message:c'], true],
+    [['message:c'], true],
+  ]);
+});
+
+test('the step after a confirmed one sends only what is new since', () => {
+  const transcripts = new Transcripts();
+  const next = (parent: string | undefined, id: string, messages: object[]) =>
+    transcripts.next('t', {
+      parent,
+      checkpoint: checkpointOf(id, messages),
+      newVersions: { messages: 2 },
+      hasDeltas: false,
+    });
+  const first = next(undefined, '1', [said('a')]);
+  assert.deepEqual(step(transcripts, [said('a'), said('b')]), [['message:a', 'message:b'], true]);
+  first.confirm();
+  assert.deepEqual(step(transcripts, [said('a'), said('b')]), [['message:b'], true]);
+});
+
+/** The texts of each append that a store accepts, if it answers `status` to the text "bad". */
+async function appendsOf(texts: string[], status: number): Promise<unknown[][]> {
+  const messageOf = (text: string) => ({ role: 'user', parts: [{ type: 'text', text }] });
+  const accepted: unknown[][] = [];
+  const append = async (messages: readonly NewMessage[]): Promise<void> => {
+    const sent = (messages as ReturnType<typeof messageOf>[]).map(({ parts }) => parts[0]?.text);
+    if (sent.includes('bad'))
+      throw new FastpacaError('Refused.', { code: 'invalid_request', status });
+    accepted.push(sent);
+  };
+  await appendWithTranscript({ messages: texts.map(messageOf), rows: [messageOf('row')] }, append);
+  return accepted;
+}
+
+test('a message that is invalid or too large becomes a note, and the checkpoint is stored last', async () => {
+  assert.deepEqual(await appendsOf(['a', 'b'], 400), [['row', 'a', 'b']]);
+  const note = '[Not shown: only the checkpoint has this message.]';
+  for (const status of [400, 413])
+    assert.deepEqual(await appendsOf(['a', 'b', 'bad', 'c'], status), [
+      ['a', 'b'],
+      [note],
+      ['c'],
+      ['row'],
+    ]);
+  await assert.rejects(appendsOf(['bad'], 503), { status: 503 });
 });
