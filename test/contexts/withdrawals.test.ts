@@ -12,6 +12,7 @@ const asks = (words: string) => message('user', [text(words)]);
 const QUESTION = withId('q', asks('Bergen?'));
 const EDITED = withId('q', asks('Kiel?'));
 const REORDERED = withId('q', message('user', [{ text: 'Bergen?', type: 'text' }]));
+const ADDITION = withId('t', asks('Today'));
 const CHAT = [system(), asks('Hello'), assistant(), QUESTION];
 const LOOP = [QUESTION, assistant(call('1')), tool('1'), assistant(call('2')), tool('2')];
 const ROOM = ['ada', 'bob'].map((author) => ({ ...asks('Hello'), author }));
@@ -34,6 +35,11 @@ const WITHDRAWALS: Cases = {
   "an edit of a tool loop's task": [LOOP, edit(1, EDITED)],
   'a rewind of an unanswered result': [LOOP, rewind(1)],
   'an edit of a question that has moved': [CHAT, INSERTION, edit(6, EDITED)],
+  'an edit of the last of two messages that have moved': [
+    [...CHAT, ADDITION],
+    rewind(3, [assistant(), QUESTION, ADDITION]),
+    edit(8, withId('t', asks('Tomorrow'))),
+  ],
   'a rewind to equal words with another id': [CHAT, rewind(3, [withId('r', asks('Bergen?'))])],
   'a rewind to equal words': [[asks('Yes'), assistant(), asks('Yes')], rewind(0, [asks('Yes')])],
 };

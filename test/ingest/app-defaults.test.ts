@@ -141,6 +141,13 @@ test("a budget that an entry drops returns to the model's size, if that is known
   );
 });
 
+test("an entry's target_ratio follows trigger_ratio down, and back up in the same write", () => {
+  const all = shop(lastN({ target_ratio: 0.8 }));
+  const lowered = put([of('shop'), { trigger_ratio: 0.5 }], all);
+  const raised = put([{ trigger_ratio: 0.9 }], all, lowered);
+  assert.deepEqual([lowered.policy.targetRatio, raised.policy.targetRatio], [0.5, 0.8]);
+});
+
 test('a fork keeps the choices of its source', () => {
   const source = put([{ ...of('shop'), token_budget: 8000, ...lastN({ limit: 400 }) }]);
   assert.equal(shown(forkedWithDefaults(source, DEFAULTS)), '8000! 400! last_n! 30');

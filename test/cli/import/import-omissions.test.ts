@@ -316,3 +316,13 @@ test('a call without a name is kept if a result can name its id', async () => {
   const { chats } = await read([question, { ...answer, tool_calls: [{ id: 'c' }] }, result]);
   assert.deepEqual(chats, ['q a+c c']);
 });
+
+test('the text of a Gemini CLI message that is listed again is not named as left out', async () => {
+  for (const field of ['content', 'parts']) {
+    const listed = { id: 'm', type: 'gemini', [field]: [{ text: 'Let me look.' }] };
+    const grown = { ...listed, toolCalls: [{ id: 'c', name: 'find', args: { n: 1 } }] };
+    const { chats, notes } = await read([{ sessionId: 's', projectHash: 'p' }, listed, grown]);
+    assert.deepEqual(chats, ['Let me look. c']);
+    assert.doesNotMatch(notes, /not stored/, field);
+  }
+});

@@ -1,6 +1,8 @@
 /** A command with many edits reads a few rows for each, however large their unit. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { COMMAND_FORMAT, type Command, type Policy } from '../../../src/contexts/index.ts';
 import { removalOf } from '../../../src/contexts/records/commands.ts';
 import { TURN_FORMAT } from '../../../src/contexts/records/format-rules.ts';
@@ -138,4 +140,32 @@ it('edits that change roles do not each read the newest turn', () => {
   rows.reads.clear();
   assert.equal(codeOf(rows.run(append(inRole('assistant'), { upsert: true })).reply), 'ok');
   assert.ok((rows.reads.get('message') ?? 0) < 30_000, `${rows.reads.get('message')} reads`);
+});
+
+it('the removal of a step does not hold the texts of all its results in memory', () => {
+  setFlagsFromString('--expose-gc');
+  const collect = runInNewContext('gc') as () => void;
+  const heldBytes = (): number => {
+    // The second collection waits until the buffers of the first are freed.
+    collect();
+    collect();
+    return process.memoryUsage().arrayBuffers;
+  };
+  const [count, bytesEach] = [32, 128 * 1024];
+  const rows = created({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) });
+  const step = assistant(...IDS.slice(0, count).map(call));
+  rows.run(append([user(), step, ...results('x'.repeat(bytesEach), 1).slice(0, count)]));
+  const stored = rows.get.bind(rows);
+  /** At the reads of the first and the last result. */
+  const held: number[] = [];
+  // As from a disk, each read has its own bytes.
+  rows.get = (table, context, key) => {
+    if (table === 'message' && (key === 3 || key === 2 + count)) held.push(heldBytes());
+    return stored(table, context, key)?.slice();
+  };
+  assert.equal(codeOf(rows.run(edit(2, null)).reply), 'ok');
+  assert.equal(rows.head.window.count, 1);
+  assert.ok(held.length >= 2);
+  const growth = Math.max(...held) - Math.min(...held);
+  assert.ok(growth < (count * bytesEach) / 2, `${growth} bytes`);
 });
