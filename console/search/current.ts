@@ -10,12 +10,12 @@ import { poll, type Loaded } from '../ui.ts';
 /** The least pause between two searches. An erasure changes many conversations in this time. */
 const PAUSE_MS = 2000;
 
-/** What the feed has reported since a page was opened. Times are counted in reports. */
+/** What the feed has reported since a page was opened. Time is a counter, which each report raises. */
 export class Reports {
   now = 0;
   /** The archive may still find these, until their erasure is complete. */
   readonly purged = new Set<string>();
-  /** Resolves once the feed is open, or has failed. A search from before could miss a change. */
+  /** Resolves once the feed is open, or has failed. An earlier search could miss an erasure. */
   readonly opened: Promise<void>;
   readonly close: () => void;
   readonly #times = new Map<string, number>();

@@ -85,23 +85,25 @@ interface ResultsProps {
 }
 
 function Results({ find, search, reports }: ResultsProps): Html {
-  const shown = useRef({ pages: 1, ids: [] as string[] }).current;
+  const pageCount = useRef(1);
+  const shownIds = useRef<string[]>([]);
   const load = async (signal: AbortSignal): Promise<Found> => {
     let all = await find({ ...search, signal });
-    for (let page = 1; page < shown.pages && all.more !== null; page++) all = await all.more();
+    for (let page = 1; page < pageCount.current && all.more !== null; page++)
+      all = await all.more();
     return all;
   };
-  const loaded = useCurrent(reports, load, () => shown.ids);
-  // Further pages count only as long as the search that they continue.
+  const loaded = useCurrent(reports, load, () => shownIds.current);
+  // "Show more" extends one search. Once that is repeated, `load` has fetched those pages again.
   const [more, setMore] = useState<{ readonly after: Found | null; readonly found: Found }>();
   const found = more?.after === loaded.data ? more.found : loaded.data;
   if (found === null) return html`<${Waiting} ...${loaded} />`;
   const results = found.results.filter(({ context }) => !reports.purged.has(context));
-  shown.ids = results.map(({ context }) => context);
+  shownIds.current = results.map(({ context }) => context);
   const next = async (): Promise<void> => {
     if (found.more === null) return;
     setMore({ after: loaded.data, found: await found.more() });
-    shown.pages++;
+    pageCount.current++;
   };
   const label = found.source === 'recent' ? 'Search further back' : 'Show more';
   return html`
