@@ -3,6 +3,7 @@ import { globSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { run } from 'node:test';
 import report from '../reporter.ts';
+import { ROUNDS } from '../seed.ts';
 import { filesIn, runsAlone } from './together.ts';
 
 const coverage = {
@@ -21,7 +22,7 @@ run({
   concurrency: 3,
   // Few tests run for long enough to repay V8's top compiler, and most of their objects die young.
   execArgv: ['--max-opt=2', '--min-semi-space-size=32'],
-  timeout: 600_000,
+  timeout: 600_000 * ROUNDS,
   ...(process.env['COVERAGE'] ? coverage : {}),
 })
   .on('test:summary', ({ file, success }) => {
