@@ -11,7 +11,12 @@ export const CORES = 2;
 const FILES_MAX = 3;
 
 /** They take every core, or allow no call to fail. */
-export const ALONE = matching(['torture/short-round', 'raft/sim/sim', 'cluster/slow-links']);
+export const ALONE = matching([
+  'torture/short-round',
+  'torture/small-disk',
+  'raft/sim/sim',
+  'cluster/slow-links',
+]);
 const STARTS_CLUSTER = /(\.start|\.create|start\w*Cluster)\(\s*[2-9]\b|'--cluster'/;
 /** Very large texts, and clusters that the pattern above does not find. */
 const DEMANDING = matching([
