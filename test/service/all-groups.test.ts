@@ -49,6 +49,27 @@ test('a node whose disk lags reads its own groups elsewhere', async () => {
   assert.deepEqual(await readGroups(router, wanted, readers), ['peer']);
 });
 
+test('a host that gives up one group during a read is asked again for the others', async () => {
+  const all = ['a', 'b', 'c'];
+  const hosts = [all, all, all, all];
+  const router = {
+    hosts: () => false,
+    readsHere: () => false,
+    hostsOf: (group: number) => hosts[group] ?? [],
+    barrier: async () => true,
+  };
+  const moves = [0, 1, 2];
+  const there = async (node: string, groups: readonly number[]): Promise<readonly number[]> => {
+    const moved = moves.shift();
+    if (moved === undefined) return groups;
+    hosts[moved] = [...all.filter((host) => host !== node), 'new'];
+    throw new ApiError('raft_unavailable', 'moved');
+  };
+  const wanted = { groups: [0, 1, 2, 3], deadline: performance.now() + 4000 };
+  const parts = await readGroups(router, wanted, { here: () => assert.fail(), there });
+  assert.deepEqual(parts.flat().toSorted(), wanted.groups);
+});
+
 test('without any answer, the error names the group', async () => {
   await assert.rejects(read({ a: down, b: down }), /Raft group 1 cannot be read/);
 });
