@@ -89,13 +89,19 @@ export function readGroups<T>(
     });
     const parts = [...byNode].map(([node, some]) => {
       if (node === null) return readHere(some, asked);
-      const answer = readers.there(node, some, timeoutMs).then((result) => [result]);
       // A node fails the read if one of the groups moves away, but can still answer for the rest.
-      const hasKeptAll = (): boolean => some.every((group) => router.hostsOf(group).includes(node));
+      let hasLostGroup = false;
+      const answer = readers.there(node, some, timeoutMs).then(
+        (result) => [result],
+        (error: unknown) => {
+          hasLostGroup = some.some((group) => !router.hostsOf(group).includes(node));
+          throw error;
+        },
+      );
       return hedge(answer, {
         afterMs: timeoutMs / 2,
         isTransient: isUnavailable,
-        read: () => read(some, hasKeptAll() ? [...asked, node] : asked),
+        read: () => read(some, hasLostGroup ? asked : [...asked, node]),
       });
     });
     return (await Promise.all(parts)).flat();

@@ -70,6 +70,23 @@ test('a host that gives up one group during a read is asked again for the others
   assert.deepEqual(parts.flat().toSorted(), wanted.groups);
 });
 
+test('a silent host is not asked again, even if one of its groups has moved', async () => {
+  const asked: string[] = [];
+  const router = {
+    hosts: () => false,
+    readsHere: () => false,
+    hostsOf: (group: number) => (group === 0 && asked.length > 0 ? ['next'] : ['silent', 'next']),
+    barrier: async () => true,
+  };
+  const there = async (node: string): Promise<string> => {
+    asked.push(node);
+    return node === 'silent' ? silent() : node;
+  };
+  const wanted = { groups: [0, 1], deadline: performance.now() + 4000 };
+  await readGroups(router, wanted, { here: () => assert.fail(), there });
+  assert.deepEqual(asked, ['silent', 'next']);
+});
+
 test('without any answer, the error names the group', async () => {
   await assert.rejects(read({ a: down, b: down }), /Raft group 1 cannot be read/);
 });
