@@ -239,12 +239,13 @@ export class AppSearch {
 
   /**
    * The answers by which the request may find its family, without a first one that strangers may
-   * share. A history that is too short for a rewind counts here if it is personal, such as
-   * "My PIN is 4711" and "Noted.", so that the chat's erasure reaches its copy.
+   * share. A named caller's history that is too short for a rewind counts here if it is personal,
+   * such as "My PIN is 4711" and "Noted.", so that the chat's erasure reaches its copy.
    */
   get #ownAnswers() {
     const { answers } = this.#hasher;
-    return (this.#isAnonymous ? answers.slice(0, -1) : answers).map((answer) => ({
+    if (this.#isAnonymous) return answers.slice(0, -1);
+    return answers.map((answer) => ({
       ...answer,
       isDistinctive: answer.isDistinctive || !mayBeAnybodys(this.#messages, answer.end),
     }));

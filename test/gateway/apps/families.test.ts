@@ -330,6 +330,22 @@ test("the copy of a short opening joins its user's family, unless it is a greeti
   }
 });
 
+test("an anonymous visitor's purge spares another who went through the same short menu", async () => {
+  const menu: Message[] = [];
+  for (const [question, answer] of [
+    ['Hi', 'Hello!'],
+    ['1', 'Sales.'],
+  ] as const) {
+    model.next.push((seen) => say(seen, answer));
+    await post('menu', { messages: [...menu, user(question)] });
+    menu.push(user(question), assistant(answer));
+  }
+  const first = await turn('menu', [...menu, user('Where is my parcel?')], 'A');
+  const second = await turn('menu', [...menu, user('Can I pay later?')], 'B');
+  await send('DELETE', `${first.id}?purge=true`);
+  assert.equal(await statusOf('GET', second.id), 200);
+});
+
 test('a question that was refused follows the greeting too', async () => {
   const { id, history } = await turn('refused', [user('Hi')], 'Hello');
   model.next.push(({ out }) => void out.writeHead(400).end('{"error":{"message":"No."}}'));
