@@ -4,7 +4,7 @@
  */
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import { explain } from '../api.ts';
-import { followChanges } from '../conversations/list-changes.ts';
+import { followChanges, RETRY_MS } from '../conversations/list-changes.ts';
 import { poll, type Loaded } from '../ui.ts';
 
 /** The least pause between two searches. An erasure changes many conversations in this time. */
@@ -51,7 +51,7 @@ export function useReports(prefix: string): Reports {
 
 /**
  * Loads once, and again when a conversation in `shown()` has changed since the last load began.
- * An error replaces the data, which may have been erased.
+ * An error replaces the data, which may have been erased, until a repeat succeeds.
  */
 export function useCurrent<T>(
   reports: Reports,
@@ -61,6 +61,7 @@ export function useCurrent<T>(
   const [state, setState] = useState<Omit<Loaded<T>, 'reload'>>({ data: null, error: null });
   useEffect(() => {
     let loadedAt: number | null = null;
+    let hasLoaded = false;
     const isCurrent = (id: string): boolean => reports.changedAt(id) <= (loadedAt ?? 0);
     return poll(async (signal) => {
       await reports.opened;
@@ -68,10 +69,14 @@ export function useCurrent<T>(
       loadedAt = reports.now;
       try {
         setState({ data: await load(signal), error: null });
+        hasLoaded = true;
         return PAUSE_MS;
       } catch (error) {
         setState({ data: null, error: explain(error) });
-        return null;
+        // A first load that fails may be a wrong query, which no repeat mends.
+        if (!hasLoaded) return null;
+        loadedAt = null;
+        return RETRY_MS;
       }
     });
   }, [reports]);

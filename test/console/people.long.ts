@@ -158,7 +158,7 @@ test("an erased person's words leave a search and a trace that are open", async 
   });
 });
 
-test('a search that cannot be repeated shows the error in place of its old results', async () => {
+test('a search that cannot be repeated shows the error in place of its results, until it can', async () => {
   await say('shed', 'gil', 'The bilby sleeps.');
   await browser.inOneView('#/search?q=bilby', KEY, async (page) => {
     await page.getByRole('link', { name: 'Message #1' }).waitFor();
@@ -167,6 +167,8 @@ test('a search that cannot be repeated shows the error in place of its old resul
     await say('shed', 'gil', 'It wakes.');
     await page.getByText('No search now.').waitFor();
     assert.equal(await page.getByText('sleeps').count(), 0);
+    await page.unroute('**/v1/search/recent*');
+    await page.getByRole('link', { name: 'Message #1' }).waitFor();
   });
 });
 
