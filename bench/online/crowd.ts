@@ -14,8 +14,8 @@ const APPENDS_PER_SECOND = 30;
 /** A prime, so that appends reach all people in a scattered order. */
 const STRIDE = 7919;
 const MESSAGE = { role: 'user', content: textOf(0, 440) } as const;
-/** Longest wait for all readers to open or to return. Nodes that are short of CPU take minutes. */
-const PATIENCE_MS = 600_000;
+/** Longest wait for all readers to open or to return. */
+const PATIENCE_MS = 60_000;
 /** A frame that takes longer counts as lost. */
 const LAST_FRAMES_MS = 15_000;
 const POLL_MS = 100;
