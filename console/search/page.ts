@@ -102,8 +102,9 @@ function Results({ find, search, reports }: ResultsProps): Html {
   shownIds.current = results.map(({ context }) => context);
   const next = async (): Promise<void> => {
     if (found.more === null) return;
-    setMore({ after: loaded.data, found: await found.more() });
+    // Counted first, so that a repeat which ends meanwhile includes this page.
     pageCount.current++;
+    setMore({ after: loaded.data, found: await found.more() });
   };
   const label = found.source === 'recent' ? 'Search further back' : 'Show more';
   return html`

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import type { Page } from 'playwright-core';
+import type { Page, Route } from 'playwright-core';
 import { startModel } from '../programs/model.ts';
 import { lastTextOf } from '../programs/requests.ts';
 import { newDirectory } from '../storage/stores.ts';
@@ -169,6 +169,34 @@ test('a search that cannot be repeated shows the error in place of its results, 
     assert.equal(await page.getByText('sleeps').count(), 0);
     await page.unroute('**/v1/search/recent*');
     await page.getByRole('link', { name: 'Message #1' }).waitFor();
+  });
+});
+
+test('further results appear even if the search is repeated while they load', async () => {
+  await say('old-burrow', 'gil', 'A wombat digs.');
+  await say('new-burrow', 'gil', 'A wombat grazes.');
+  await browser.inOneView('#/search?q=wombat', KEY, async (page) => {
+    const searches = '**/v1/search/recent*';
+    await page.route(searches, (route) =>
+      route.continue({
+        url: route
+          .request()
+          .url()
+          .replace(/limit=\d+/, 'limit=1'),
+      }),
+    );
+    await page.reload();
+    await page.getByText('No match').waitFor();
+    const messages = page.locator('section', { hasText: 'grazes' });
+    await messages.waitFor();
+    const held = Promise.withResolvers<Route>();
+    await page.route(searches, held.resolve, { times: 1 });
+    await messages.getByRole('button', { name: 'Search further back' }).click();
+    const route = await held.promise;
+    await say('new-burrow', 'gil', 'The wombat rests.');
+    await messages.getByText('rests').waitFor();
+    await route.fallback();
+    await messages.getByText('digs').first().waitFor();
   });
 });
 
