@@ -2,8 +2,9 @@
 import { get, type IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
 
-/** These three are the JavaScript client's. */
-const ANSWER_MS = 6000;
+/** These four are the JavaScript client's. */
+const FIRST_ANSWER_MS = 6000;
+const ANSWER_MS_MAX = 30_000;
 const FIRST_PAUSE_MS = 100;
 const PAUSE_MS_MAX = 2000;
 /** Its multiples spread evenly between 0 and 1, and are the same in each run. */
@@ -34,6 +35,7 @@ export class Reader {
   #cursor: string | null = null;
   #attempts = 0;
   #failures = 0;
+  #answerMs = FIRST_ANSWER_MS;
   #close = (): void => {};
   #onOpen = (): void => {};
 
@@ -58,12 +60,16 @@ export class Reader {
       this.lastFailure = reason;
       this.#retry(node, retryAfterMs);
     };
-    const timer = setTimeout(() => retry('no answer'), ANSWER_MS);
+    const timer = setTimeout(() => {
+      this.#answerMs = Math.min(ANSWER_MS_MAX, 2 * this.#answerMs);
+      retry('no answer');
+    }, this.#answerMs);
     const listeners: Listeners = {
       opened: () => {
         clearTimeout(timer);
         this.node = node;
         this.#failures = 0;
+        this.#answerMs = FIRST_ANSWER_MS;
         this.#onOpen();
       },
       received: (frame) => isClosed || this.#take(frame),

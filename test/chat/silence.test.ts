@@ -120,7 +120,7 @@ test("a page's WebSocket ends when a ping gets no answer, however late its timer
     return socket;
   });
   const state = () => [socket.send.mock.callCount(), socket.close.mock.callCount()];
-  const frames = framesOf('http://127.0.0.1', new AbortController().signal);
+  const frames = framesOf('http://127.0.0.1', new AbortController().signal, false);
   const opened = frames.next();
   socket.dispatchEvent(new Event('open'));
   const next = opened.then(() => frames.next());
@@ -130,6 +130,23 @@ test("a page's WebSocket ends when a ping gets no answer, however late its timer
   assert.deepEqual(state(), [2, 0]);
   await pass(1);
   assert.deepEqual([state(), (await next).done], [[2, 1], true]);
+});
+
+test("a page waits 12 s for a WebSocket's handshake, and 30 s after one has failed", async (t) => {
+  const pass = clockOf(t);
+  const socket = Object.assign(new EventTarget(), { close: t.mock.fn() });
+  t.mock.method(globalThis, 'WebSocket', function () {
+    return socket;
+  });
+  for (const isRetry of [false, true]) {
+    void framesOf('http://127.0.0.1', new AbortController().signal, isRetry).next();
+  }
+  const closed: number[] = [];
+  for (const seconds of [11, 1, 17, 1]) {
+    await pass(seconds);
+    closed.push(socket.close.mock.callCount());
+  }
+  assert.deepEqual(closed, [0, 1, 1, 2]);
 });
 
 test('a subscription continues on a new connection after 11 s of silence', async (t) => {

@@ -321,6 +321,29 @@ test('a reader leaves a node that hangs while the rest of an ended draft is kept
   assert.deepEqual(await chunks, [1]);
 });
 
+test('a resuming stream waits twice as long after each timeout, up to that of its client', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+  t.mock.method(performance, 'now', Date.now);
+  const script = ['rewound', 'hang', 'down', 'hang', 'hang', 'hang', 'rewound', 'hang', 'purged'];
+  const waitedSeconds: number[] = [];
+  const fetch = async (_url: unknown, { signal }: RequestInit = {}): Promise<Response> => {
+    const [type, sentAt] = [script.shift(), Date.now()];
+    if (type === 'hang') {
+      await once(signal ?? assert.fail(), 'abort');
+      waitedSeconds.push((Date.now() - sentAt) / 1000);
+    }
+    if (type === 'hang' || type === 'down') throw new TypeError('fetch failed');
+    const headers = { 'content-type': 'text/event-stream' };
+    return new Response(`data: {"type":"${type}","version":1}\n\n`, { headers });
+  };
+  const frames = Array.fromAsync(
+    createClient({ baseUrl, fetch }).context('c').stream({ cursor: 0 }),
+  );
+  while (script.length > 0) t.mock.timers.tick(await setImmediate(1000));
+  await frames;
+  assert.deepEqual(waitedSeconds, [6, 12, 24, 30, 6]);
+});
+
 for (const status of [429, 503]) {
   test(`after ${status} another node is asked at once, and the same after Retry-After`, async (t) => {
     t.mock.timers.enable({ apis: ['setTimeout', 'Date'] });

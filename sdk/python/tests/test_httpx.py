@@ -77,6 +77,25 @@ class HttpxTest(unittest.TestCase):
             next(stream)
         self.assertEqual(len(answers), 1)
 
+    def test_a_resuming_stream_waits_twice_as_long_after_each_timeout(self) -> None:
+        script = iter(["rewound", "hang", "down", "hang", "hang", "hang", "rewound", "hang", "purged"])
+        waited = []
+
+        def answer(request):
+            kind = next(script)
+            if kind == "down":
+                raise httpx.ConnectTimeout("lost")
+            if kind == "hang":
+                waited.append(request.extensions["timeout"]["read"])
+                # The second is what asyncio raises.
+                raise httpx.ReadTimeout("no answer") if len(waited) % 2 else TimeoutError()
+            frame = json.dumps({"type": kind, "version": 1})
+            return httpx.Response(200, headers={"content-type": "text/event-stream"}, text=f"data: {frame}\n\n")
+
+        with mock.patch("fastpaca._transport.BACKOFF", 0), mocked(answer).context("c").stream(cursor=0) as stream:
+            self.assertEqual([frame["type"] for frame in stream], ["rewound", "rewound", "purged"])
+        self.assertEqual(waited, [6, 12, 24, 30, 6])
+
     def test_a_stream_continues_on_a_new_connection_after_a_silence(self) -> None:
         chat, requests = Client().context(new_id()), []
         chat.append(HI)

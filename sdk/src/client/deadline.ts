@@ -8,6 +8,7 @@ const SILENCE_CHECK_MS = 100;
 export class Deadline implements Abortable {
   /** True if the time of `expectAnswer` ran out. */
   wasSilent = false;
+  hasExpired = false;
   onAbort: Abortable['onAbort'] = null;
   readonly #controller = new AbortController();
   readonly #caller: AbortSignal | undefined;
@@ -63,6 +64,7 @@ export class Deadline implements Abortable {
   };
 
   #expire(ms: number): void {
+    this.hasExpired = true;
     this.#giveUp(new DOMException(`There was no answer for ${ms} ms.`, 'TimeoutError'));
   }
 

@@ -261,9 +261,7 @@ class Transport:
             return answer
 
         request = Request("GET", _target(path, query), {"accept": "text/event-stream"}, is_stream=True)
-        if is_patient:
-            return await self.impatient()._repeat(request, take, "always", None)
-        return await self._repeat(request, take, "always", self._retries)
+        return await self._repeat(request, take, "always", None if is_patient else self._retries)
 
     async def close(self) -> None:
         """Stores the chunks that wait, and closes idle connections."""
@@ -281,6 +279,9 @@ class Transport:
         return Admission(self.net, lane, self._queue_timeout, is_patient=self._retries != 0)
 
     async def _repeat[T](self, request: Request, read: Read[T], repeat: Repeat, retries: int | None) -> T:
+        """``retries`` is None for a stream that resumes. Its timeout begins short, and doubles each time that it
+        runs out: a crowd of readers that all gave up every 6 s would keep a node busy with new connections."""
+        asker = self.impatient() if retries is None else self
         started_at = self._first_sent_at or time.monotonic()
         admission = self._admission(request)
         if expired := await admission.enter(None):
@@ -309,9 +310,13 @@ class Transport:
                 request = replace(request, headers={**request.headers, "fastpaca-retry-age": str(age)})
             try:
                 # A node may close an idle connection at any time, which looks like a lost answer.
-                return await self._attempt(index, request, read, admission, is_new=repeat == "never", is_hasty=is_hasty)
+                is_new = repeat == "never"
+                return await asker._attempt(index, request, read, admission, is_new=is_new, is_hasty=is_hasty)
             except AttemptFailed as failure:
                 error = failure.error
+                # A timeout of connecting does not count: that machine is lost, not busy.
+                if retries is None and isinstance(failure.__cause__, httpx.ReadTimeout | TimeoutError):
+                    asker = self._copy(_timeout=min(2 * asker._timeout, self._timeout))
                 was_silent = is_hasty and isinstance(failure.__cause__, httpx.TimeoutException)
                 request = replace(request, silences=request.silences + 1 if was_silent else 0)
                 if error.status in NODE_FAILED:

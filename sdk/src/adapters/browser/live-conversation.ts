@@ -141,7 +141,7 @@ export class LiveConversation {
     }
     await this.#listDrafts(signal);
     let isOpen = false;
-    for await (const frame of framesOf(await this.#streamUrl(), signal)) {
+    for await (const frame of framesOf(await this.#streamUrl(), signal, this.#misses > 0)) {
       if (frame.type === 'open') {
         isOpen = true;
         this.#misses = 0;

@@ -4,13 +4,19 @@
  */
 import type { Frame } from '../../client/types.ts';
 
-/** Time for the handshake, of silence before a ping, and for its answer. */
+/** Time for a first handshake, of silence before a ping, and for its answer. */
 const SILENCE_MS = 12_000;
+/** Time for a handshake after one has failed. A node may be busy with a returning crowd. */
+const RETRY_HANDSHAKE_MS = 30_000;
 
 type Event = Frame | { readonly type: 'open' };
 
 /** Yields `open`, then the frames. Ends with the connection, for whatever reason, or on the signal. */
-export async function* framesOf(url: string, signal: AbortSignal): AsyncGenerator<Event, void> {
+export async function* framesOf(
+  url: string,
+  signal: AbortSignal,
+  isRetry: boolean,
+): AsyncGenerator<Event, void> {
   if (signal.aborted) return;
   const socket = new WebSocket(url.replace(/^http/i, 'ws'));
   const queue: Event[] = [];
@@ -20,7 +26,7 @@ export async function* framesOf(url: string, signal: AbortSignal): AsyncGenerato
     isClosed = true;
     wake();
   };
-  let silence = setTimeout(end, SILENCE_MS);
+  let silence = setTimeout(end, isRetry ? RETRY_HANDSHAKE_MS : SILENCE_MS);
   // The wait begins with the ping, so the late timers of a background tab end nothing.
   const ping = (): void => {
     socket.send('{"type":"ping"}');

@@ -1,7 +1,7 @@
 /** Streams that resume by themselves: server-sent events, from any node, for `for await`. */
 import type { Deadline } from '../deadline.ts';
 import type { BodyReader } from '../send.ts';
-import { backoff, IMPATIENT, pause, type Call, type Transport } from '../transport.ts';
+import { backoff, pause, RESUMING, type Call, type Transport } from '../transport.ts';
 
 /** A node sends a comment every 4 to 5 s. */
 const SILENCE_MS = 11_000;
@@ -77,7 +77,7 @@ async function* follow<T>(transport: Transport, feed: Feed<T>, signal: AbortSign
     const position = await feed.position(signal);
     if (position === null) return;
     // The first connection fails like any call. Later ones wait for as long as it takes.
-    const { response, deadline } = await transport.open({ ...position, signal, ...(isFirst ? {} : { retries: Infinity }) }, isFirst ? {} : IMPATIENT);
+    const { response, deadline } = await transport.open({ ...position, signal, ...(isFirst ? {} : { retries: Infinity }) }, isFirst ? {} : RESUMING);
     try {
       if (response.status === 204 || response.body === null) return;
       // Not every browser can iterate over a stream.
