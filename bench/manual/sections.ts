@@ -185,7 +185,7 @@ async function live(run: Run): Promise<string> {
 async function online(run: Run): Promise<string> {
   const printed = await run({
     line: 'online',
-    full: '--people 10000 --runs 3 --seconds 10',
+    full: '--people 5000 --runs 3 --seconds 10',
     quick: '--people 12 --runs 1 --seconds 0.2',
   });
   return pickColumns(printed, { Figure: 'Figure', Measured: 'Measured' });
