@@ -110,7 +110,7 @@ test('an audit line that cannot be written is counted', async (t) => {
 
 test('the cluster knows the zone and the formats of the node', async () => {
   const { nodes, formats } = JSON.parse((await send('GET /v1/cluster')).text);
-  assert.deepEqual([nodes[0].zone, formats], ['north', { disk: 1, wire: 1, command: 12 }]);
+  assert.deepEqual([nodes[0].zone, formats], ['north', { disk: 1, wire: 1, command: 13 }]);
   assert.match((await send('GET /v1/cluster/events')).text, /"safe":false.*no other node serves/);
 });
 

@@ -103,7 +103,7 @@ describe('state machine', () => {
     mesh = await Mesh.start(1, { groups: [GROUP] });
     const data = encodeCommand({ type: 'tombstone', context: 'c' }, 1);
     data[0] = COMMAND_FORMAT + 1;
-    assert.throws(() => mesh.node('node-1').machine.apply(GROUP, { term: 1, index: 9, type: EntryType.normal, data }), /is in command format 13, this program reads up to 12/);
+    assert.throws(() => mesh.node('node-1').machine.apply(GROUP, { term: 1, index: 9, type: EntryType.normal, data }), /is in command format 14, this program reads up to 13/);
   });
 
   it('has an answer for bytes that are no command', async () => {

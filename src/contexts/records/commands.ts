@@ -344,7 +344,7 @@ const TYPES = Object.keys(COMMANDS);
 const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 
 /** The formats of commands that this version writes and reads. */
-export const COMMAND_FORMAT = 12;
+export const COMMAND_FORMAT = 13;
 export const COMMAND_FORMAT_MIN = 1;
 /** The command format of the previous release, at which a rolling upgrade begins. */
 export const SERVED_FORMAT_MIN = 11;

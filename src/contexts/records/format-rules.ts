@@ -12,6 +12,7 @@ export const POSITION_FORMAT = 9;
 export const ROOM_FORMAT = 10;
 export const TURN_FORMAT = 11;
 export const CHOICE_FORMAT = 12;
+export const WRITER_FORMAT = 13;
 
 const FIRST_FORMAT = {
   /** A window keeps its floor, and is refilled (window/floor.ts, window/refill.ts). */
