@@ -1,43 +1,198 @@
-/** Replaces the credentials that a request has for other servers, such as those of MCP. */
-import { ExactNumber } from '../base/exact-json.ts';
+/**
+ * Replaces the credentials that a request has for other servers, such as those of MCP. It reads the
+ * JSON once, builds no tree, and leaves all other bytes as they are.
+ */
+import { afterSpace, parseOr, SIGNS, stringEnd, valueEnd } from '../base/json.ts';
+import { mentionsCredential, namesCredential, signsUrl, wordsOf } from './credential-names.ts';
 
+const { CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE } = SIGNS;
 const REDACTED = '[redacted]';
-/** Every string in a member with such a name is a credential. */
-const SECRET =
-  /authori[sz]ation|authentication|(?:api|access|private)[_-]?key|secret|password|credential|cookie|connection_?string|bearer|headers$|(?:^|[_-])token$|[a-z]Token$|^(?:env|auth)$/i;
-/** Members inside a credential that only describe it, such as its `type`, and are kept. */
-const DESCRIPTIVE = /^(?:type|name|domain|(?:eos|bos|stop)_token)$/;
-const URL_NAME = /(?:url|uri|endpoint|api_base)$/i;
-const USER_INFO = /(?<=^[a-z][\w+.-]*:\/\/)[^/?#]*(?=@)/i;
-const QUERY_VALUE = /(?<=[?&]([^=&#]*)=)[^&#]+/g;
-const SECRET_IN_QUERY = /key|token|secret|auth|pass|sig|code/i;
+const REDACTED_JSON = JSON.stringify(REDACTED);
+
+/** The part of a request that a JSON text is. In a `message`, only the tools are redacted. */
+export type RequestPart = 'parameters' | 'tools' | 'labels' | 'message';
+
+/** The treatment of a value. A list passes its rule to its elements. */
+type Rule =
+  | RequestPart
+  | 'kept'
+  /** Tools in a message. Their schemas return to the model from the log, so they stay whole. */
+  | 'messageTools'
+  /** A credential. Members that only describe it, such as its `type`, stay. */
+  | 'secret'
+  /** Headers or environment variables, which can have a credential under any name. */
+  | 'allSecret'
+  /** A tool server's URL. Its path can be a credential too. */
+  | 'origin'
+  | 'url';
+
+/** Quick filter: a name that does not match changes no rule, and is not split into words. */
+const NOTABLE =
+  /auth|bearer|cookie|credential|pass|pwd|secret|key|token|jwt|connect|header|env|ur[li]|endpoint|base|tool|mcp|server|plugin|integration/i;
+/** A longer name is cut to its end, which decides its meaning. */
+const NAME_CHARS_MAX = 256;
+const DESCRIPTIVE = /^(?:type|name|domain)$/;
 /** Keywords of JSON Schema whose members are named by the program, such as a property `password`. */
 const SCHEMA = /^(?:properties|patternProperties|\$defs|definitions)$/;
-/** Quick filter: JSON that does not match has no credentials, and need not be parsed. */
-const SUSPECT =
-  /authori[sz]ation|authentication|(?:api|access|private)[_-]?key|secret|password|credential|cookie|connection_?string|bearer|headers"|token"|"env"|"auth"|:(?:\\?\/){2}|\\u/i;
+const OF_FUNCTION = /^(?:parameters|(?:in|out)put_schema|input_examples|annotations)$/;
+/** The members of a message or of a stream's event that lead to tools. */
+const AROUND_TOOLS = /^(?:content|content_block|tool_changes|item|output|response|message)$/;
+const TOOLS_IN_MESSAGE = /^(?:tools?|mcp_servers)$/;
+const OF_TOOLS = /\b(?:tool|mcp|server|connector|plugin|integration)s?\b/;
+const URL_NAME = /\b(?:urls?|uris?|endpoints?|api base)$/;
+const FILE_NAME = /\b(?:image|file|audio|video)\b/;
+const USER_INFO = /(?<=^[a-z][\w+.-]*:\/\/)[^/?#]*(?=@)/i;
+const QUERY_PARAMETER = /([?&][^=?&#]*=)[^&#]+/g;
+const PIECES_MAX = 4096;
 
-export function mayHaveCredentials(json: string): boolean {
-  return SUSPECT.test(json);
+/** `json` must be valid. Returns the same buffer if it has no credential. */
+export function withoutCredentials(json: Buffer, part: RequestPart): Buffer {
+  // One character for each byte, so that UTF-8 passes unchanged.
+  const text = json.toString('latin1');
+  const edited = new EditedText(text);
+  const around: Rule[] = [];
+  let rule: Rule = part;
+  for (let at = afterSpace(text, 0), end = 0; at < text.length; at = afterSpace(text, end)) {
+    const sign = text.charCodeAt(at);
+    end = at + 1;
+    if (sign === COMMA) continue;
+    if (sign === CLOSE_OBJECT || sign === CLOSE_ARRAY) {
+      around.pop();
+      rule = around.at(-1) ?? part;
+    } else if (opens(sign) && rule !== 'kept') {
+      around.push(rule);
+    } else {
+      end = sign === QUOTE ? stringEnd(text, at) : Math.max(end, valueEnd(text, at));
+      const next = afterSpace(text, end);
+      if (text.charCodeAt(next) === COLON) {
+        const isPlain = !opens(text.charCodeAt(afterSpace(text, next + 1)));
+        rule = ruleOf(nameOf(text.slice(at, end)), around.at(-1) ?? part, isPlain);
+        end = next + 1;
+      } else {
+        edited.replace(at, end, REPLACEMENTS[rule]);
+      }
+    }
+  }
+  return edited.bytes() ?? json;
 }
 
-/** `value`: parsed JSON of a request's parameters or tools. */
-export function withoutCredentials(value: unknown, name = '', isSecret = false): unknown {
-  if (typeof value === 'string') {
-    if (isSecret && !DESCRIPTIVE.test(name)) return REDACTED;
-    return URL_NAME.test(name) ? publicUrl(value) : value;
+function opens(sign: number): boolean {
+  return sign === OPEN_OBJECT || sign === OPEN_ARRAY;
+}
+
+function nameOf(key: string): string {
+  const name = key.includes('\\') ? String(parseOr(key, '')) : key.slice(1, -1);
+  return name.slice(-NAME_CHARS_MAX);
+}
+
+/** The rule for a member of an object with the rule `outer`. `isPlain`: no object and no list. */
+function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
+  switch (outer) {
+    case 'kept':
+    case 'allSecret':
+      return outer;
+    case 'secret':
+      return isPlain && DESCRIPTIVE.test(name) ? 'kept' : outer;
+    case 'message':
+      if (TOOLS_IN_MESSAGE.test(name)) return 'messageTools';
+      return AROUND_TOOLS.test(name) ? outer : 'kept';
+    case 'messageTools':
+      return OF_FUNCTION.test(name) ? 'kept' : settingRule(name, outer, isPlain);
+    case 'labels':
+      return isPlain ? labelRule(wordsOf(name)) : settingRule(name, outer, isPlain);
+    case 'parameters':
+    case 'url':
+      return name === 'metadata' ? 'labels' : settingRule(name, 'parameters', isPlain);
+    case 'tools':
+    case 'origin':
+      return settingRule(name, 'tools', isPlain);
   }
-  if (typeof value !== 'object' || value === null || value instanceof ExactNumber) return value;
-  if (Array.isArray(value)) return value.map((item) => withoutCredentials(item, name, isSecret));
-  const members = Object.entries(value).map(([key, member]) => [
-    key,
-    SCHEMA.test(key) ? member : withoutCredentials(member, key, isSecret || SECRET.test(key)),
-  ]);
-  return Object.fromEntries(members);
+}
+
+function labelRule(words: string): Rule {
+  if (namesCredential(words)) return 'allSecret';
+  if (!URL_NAME.test(words)) return 'kept';
+  return /\bmcp\b/.test(words) ? 'origin' : 'url';
+}
+
+function settingRule(name: string, outer: Rule, isPlain: boolean): Rule {
+  if (SCHEMA.test(name)) return 'kept';
+  if (!NOTABLE.test(name)) return outer;
+  const words = wordsOf(name);
+  if (/\bheaders$/.test(words) || (words === 'env' && !isPlain)) return 'allSecret';
+  if (mentionsCredential(words)) return 'secret';
+  const isInTools = outer === 'tools' || outer === 'messageTools';
+  const isOfTool = isInTools || OF_TOOLS.test(words);
+  if (URL_NAME.test(words)) return isOfTool && !FILE_NAME.test(words) ? 'origin' : 'url';
+  return isOfTool && !isInTools ? 'tools' : outer;
+}
+
+/** Maps the JSON of a plain value to the JSON that is stored. */
+type Replacement = (json: string) => string;
+
+const hidden: Replacement = (json) =>
+  /^(?:true|false|null|"")$/.test(json) ? json : REDACTED_JSON;
+
+const REPLACEMENTS: Partial<Record<Rule, Replacement>> = {
+  secret: hidden,
+  allSecret: hidden,
+  origin: ofUrl(originOf),
+  url: ofUrl(publicUrl),
+};
+
+function ofUrl(change: (url: string) => string): Replacement {
+  return (json) => {
+    const url = parseOr(Buffer.from(json, 'latin1').toString(), null);
+    if (typeof url !== 'string') return json;
+    const changed = change(url);
+    return changed === url ? json : Buffer.from(JSON.stringify(changed)).toString('latin1');
+  };
+}
+
+function originOf(url: string): string {
+  const origin = URL.parse(url)?.origin ?? 'null';
+  if (origin !== 'null') return origin;
+  return url === '' ? url : REDACTED;
 }
 
 function publicUrl(url: string): string {
   return url
     .replace(USER_INFO, REDACTED)
-    .replace(QUERY_VALUE, (text, name: string) => (SECRET_IN_QUERY.test(name) ? REDACTED : text));
+    .replace(QUERY_PARAMETER, (text, name: string) =>
+      signsUrl(wordsOf(name.slice(-NAME_CHARS_MAX))) ? name + REDACTED : text,
+    );
+}
+
+/** A Latin-1 text with replacements, which are made from its start to its end. */
+class EditedText {
+  readonly #text: string;
+  readonly #done: Buffer[] = [];
+  readonly #pieces: string[] = [];
+  #copied = 0;
+
+  constructor(text: string) {
+    this.#text = text;
+  }
+
+  replace(start: number, end: number, replacement: Replacement | undefined): void {
+    if (replacement === undefined) return;
+    const before = this.#text.slice(start, end);
+    const after = replacement(before);
+    if (after === before) return;
+    this.#pieces.push(this.#text.slice(this.#copied, start), after);
+    this.#copied = end;
+    // Millions of small strings would fill the heap.
+    if (this.#pieces.length >= PIECES_MAX) this.#flush();
+  }
+
+  /** Null if nothing was replaced. */
+  bytes(): Buffer | null {
+    if (this.#copied === 0) return null;
+    this.#flush();
+    return Buffer.concat([...this.#done, Buffer.from(this.#text.slice(this.#copied), 'latin1')]);
+  }
+
+  #flush(): void {
+    this.#done.push(Buffer.from(this.#pieces.splice(0).join(''), 'latin1'));
+  }
 }

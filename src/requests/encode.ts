@@ -7,7 +7,7 @@ import type { CallRecord, Copy, RequestOutline, RequestRow } from '../contexts/i
 import type { SourcesQuery } from '../queries/index.ts';
 import type { RecordSources } from '../reads/index.ts';
 import type { Comparison } from './comparison.ts';
-import { mayHaveCredentials, withoutCredentials } from './credentials.ts';
+import { withoutCredentials, type RequestPart } from './credentials.ts';
 import { Matcher } from './matcher.ts';
 
 /** If a row has more literal bytes than this, more sources are read and it is encoded again. */
@@ -19,6 +19,11 @@ const TEXT_KEYS_MAX = 8;
  */
 const SPARE_MESSAGES = 4;
 const COMMON = { source: Source.common, bytes: COMMON_TEXT };
+const SETTINGS: Readonly<Record<number, RequestPart>> = {
+  [Slot.labels]: 'labels',
+  [Slot.parameters]: 'parameters',
+  [Slot.tools]: 'tools',
+};
 
 /** Empty sources, for a context whose rows cannot be read. */
 export const NO_SOURCES: RecordSources = {
@@ -72,17 +77,14 @@ export async function encodeRequest(encoding: Encoding): Promise<CallRecord['req
 }
 
 /**
- * A piece's JSON as it is stored: without credentials, and escaped as the log is, so that their
- * texts match. Python, for example, sends `ü` as `\u00fc`.
+ * A piece's JSON as it is stored: without credentials. A message is also escaped as the log is, so
+ * that their texts match. Python, for example, sends `ü` as `\u00fc`.
  */
-export function storedForm(json: Buffer, position: number): Buffer {
-  const isSetting = position === Slot.parameters || position === Slot.tools;
-  const needsRewrite = isSetting
-    ? mayHaveCredentials(json.toString())
-    : json.includes('\\u') || json.includes('\\/');
-  if (!needsRewrite) return json;
-  const value = parseSpelt(json.toString());
-  return Buffer.from(JSON.stringify(isSetting ? withoutCredentials(value) : value));
+export function storedForm(sent: Buffer, position: number): Buffer {
+  const part = SETTINGS[position] ?? 'message';
+  const json = withoutCredentials(sent, part);
+  const needsRewrite = part === 'message' && (json.includes('\\u') || json.includes('\\/'));
+  return needsRewrite ? Buffer.from(JSON.stringify(parseSpelt(json.toString()))) : json;
 }
 
 function rowOf(

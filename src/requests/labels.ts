@@ -1,7 +1,6 @@
 /** The labels of a call, by which a team compares its experiments. */
 import { asObject } from '../base/json.ts';
 import { invalid, shorten } from '../base/validation.ts';
-import { withoutCredentials } from './credentials.ts';
 
 export const LABELS_MAX = 16;
 export const LABEL_NAME_CHARS_MAX = 64;
@@ -13,10 +12,11 @@ export type Labels = Readonly<Record<string, string>>;
 /**
  * A call's labels: those of the header, then the fields of the request's `metadata` that are within
  * the limits. Only a bad header throws ApiError, because the metadata is meant for the provider.
+ * Credentials among them are replaced when they are stored (encode.ts).
  */
 export function labelsOf(header: string, metadata: unknown): Labels {
   const labels = labelsIn(header);
-  for (const [name, value] of Object.entries(asObject(withoutCredentials(metadata)))) {
+  for (const [name, value] of Object.entries(asObject(metadata))) {
     const isPlain = ['string', 'number', 'boolean'].includes(typeof value);
     // `user_id` is no label: Anthropic's API names the person there.
     if (!isPlain || name === 'user_id' || labels.has(name)) continue;

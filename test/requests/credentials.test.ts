@@ -4,13 +4,16 @@ import { test } from 'node:test';
 import { Slot } from '../../src/contexts/index.ts';
 import { storedForm } from '../../src/requests/encode.ts';
 
-const stored = (value: unknown) =>
-  JSON.parse(storedForm(Buffer.from(JSON.stringify(value)), Slot.tools).toString());
+const storedText = (json: string, slot: number) => storedForm(Buffer.from(json), slot).toString();
+const stored = (
+  value: unknown,
+  slot: number = Array.isArray(value) ? Slot.tools : Slot.parameters,
+) => JSON.parse(storedText(JSON.stringify(value), slot));
 
 const HOLDERS: Record<string, (secret: string) => object> = {
   "an MCP server's token": (authorization) => [{ type: 'mcp', authorization }],
-  'its headers': (secret) => [{ type: 'mcp', headers: { 'X-Own-Name': secret } }],
-  'its URL': (secret) => [{ server_url: `https://${secret}@a.example/mcp?v=2&api_key=${secret}` }],
+  'its headers': (secret) => [{ type: 'mcp', headers: { 'X-Own-Name': secret, name: secret } }],
+  'another URL': (secret) => ({ api_base: `https://${secret}@a.example/v1?v=2&api_key=${secret}` }),
   'its environment': (secret) => [{ type: 'mcp', env: { CRM_LOGIN: secret } }],
   "Anthropic's mcp_servers": (secret) => ({
     mcp_servers: [{ type: 'url', name: 'crm', authorization_token: secret }],
@@ -43,4 +46,53 @@ test('schemas, limits and ordinary texts stay', () => {
     eos_token: '</s>',
   };
   assert.deepEqual(stored(plain), plain);
+});
+
+test("a tool server's URL keeps only its origin", () => {
+  const url = 'https://ada:s3cr3t@a.example:8443/s/s3cr3t/mcp?s=s3cr3t#s3cr3t';
+  const origin = 'https://a.example:8443';
+  assert.deepEqual(stored([{ server_url: url }]), [{ server_url: origin }]);
+  assert.deepEqual(stored({ mcp_servers: [{ url }] }), { mcp_servers: [{ url: origin }] });
+  assert.deepEqual(stored([{ server_url: 'a.example/s3cr3t' }]), [{ server_url: '[redacted]' }]);
+});
+
+test('escapes hide no credential, and all other bytes stay', () => {
+  const tools = (token: string, url: string) =>
+    `[ {"n": 1.0, "d": "Grüße \\"token\\": \\u00fc", "\\u0061uthorization" : ${token}, "url":"${url}"} ]`;
+  assert.equal(
+    storedText(tools('"s3\\"cr3t"', 'https:\\/\\/a.example\\/s3cr3t'), Slot.tools),
+    tools('"[redacted]"', 'https://a.example'),
+  );
+});
+
+test('every one of many credentials is replaced', () => {
+  const servers = (authorization: string) =>
+    Array.from({ length: 5000 }, (_, i) => ({ server_label: `ü${i}`, authorization }));
+  assert.deepEqual(stored(servers('s3cr3t')), servers('[redacted]'));
+});
+
+test('in a message, only the tools lose their credentials', () => {
+  const lookup = { type: 'function', parameters: { examples: [{ password: 'abc' }] } };
+  const item = (authorization: string) => ({ tools: [lookup, { type: 'mcp', authorization }] });
+  assert.deepEqual(stored(item('s3cr3t'), Slot.messages), item('[redacted]'));
+  const input = { password: 'abc', tools: [{ url: 'https://a.example/saw' }] };
+  const answer = { role: 'assistant', content: [{ type: 'tool_use', input }] };
+  assert.deepEqual(stored(answer, Slot.messages), answer);
+});
+
+test('a name counts by its whole words', () => {
+  const plain = { secretary: 'Ada', forbearers: 'all', curl: 'https://a.example/?key=1' };
+  const link = { page_url: 'https://a.example/?keyword=lamp&author=ada&zipcode=1&design=b' };
+  assert.deepEqual(stored({ ...plain, ...link }), { ...plain, ...link });
+});
+
+test("a label is hidden if its name is a credential's", () => {
+  const names = 'api_key X-API-Key apikey OPENAI_API_KEY_2 dbPassword token secret_value'.split(
+    ' ',
+  );
+  const labels = (value: unknown) => Object.fromEntries(names.map((name) => [name, value]));
+  assert.deepEqual(stored(labels('s3cr3t'), Slot.labels), labels('[redacted]'));
+  assert.deepEqual(stored({ metadata: labels(1234) }), { metadata: labels('[redacted]') });
+  const nested = (secret: string) => ({ metadata: { env: { CRM_LOGIN: secret } } });
+  assert.deepEqual(stored(nested('s3cr3t')), nested('[redacted]'));
 });
