@@ -44,11 +44,11 @@ export function ContextFacts({ info, reload, isAll, isThread }: FactsProps): Htm
       ${retainedFact('Application', 'app', info.retained?.app)}
       <dt>${isThread ? 'Stored records' : 'Messages'}</dt><dd>${numberOf(info.message_count)}</dd>
       ${removed === 0 ? null : html`<dt>Removed</dt><dd>${numberOf(removed)} <button class="link" onClick=${() => go(linkWith({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button></dd>`}
-      <dt>Window</dt><dd>${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${setterNote(info.set_by?.token_budget)}${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}</dd>
-      <dt>Policy</dt><dd>${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span>${setterNote(info.set_by?.policy)}</dd>
+      <dt>Window</dt><dd>${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${setterNote(info.set_by.token_budget)}${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}</dd>
+      <dt>Policy</dt><dd>${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span>${setterNote(info.set_by.policy)}</dd>
       ${model === null ? null : html`<dt>Model</dt><dd>${model}</dd>`}
       ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<dt>The provider counts</dt><dd>${Number(info.calibration.toFixed(2))} times our tokens, plus ${numberOf(info.fixed_tokens)}</dd>`}
-      ${info.ttl_seconds === null ? null : html`<dt>Kept for</dt><dd>${secondsText(info.ttl_seconds)}${setterNote(info.set_by?.ttl_seconds)}</dd>`}
+      ${info.ttl_seconds === null ? null : html`<dt>Kept for</dt><dd>${secondsText(info.ttl_seconds)}${setterNote(info.set_by.ttl_seconds)}</dd>`}
       <dt>Changed</dt><dd><${Time} at=${info.updated_at} /></dd>
       <dt>Created</dt><dd><${Time} at=${info.created_at} /></dd>
       <dt>Version</dt><dd>${numberOf(info.version)}</dd>
@@ -94,7 +94,7 @@ export function metadataText(value: unknown): string {
 
 const SETTERS = { default: 'by default', app: 'by its application', model: "by the model's size" };
 
-/** Null for a caller's choice, and during an upgrade, when a node of 0.5.0 may have answered. */
-function setterNote(setter: ContextInfo['set_by']['token_budget'] | undefined): Html | null {
-  return setter === undefined || setter === 'caller' ? null : html` <span class="quiet">${SETTERS[setter]}</span>`;
+/** Null for a caller's choice. */
+function setterNote(setter: ContextInfo['set_by']['token_budget']): Html | null {
+  return setter === 'caller' ? null : html` <span class="quiet">${SETTERS[setter]}</span>`;
 }

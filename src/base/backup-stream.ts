@@ -39,9 +39,7 @@ export type RoundEnd =
   | { readonly next: 'failure'; readonly message: string; readonly isPermanent: boolean };
 
 export function backupHeaders(withArchive: boolean): Record<string, string> {
-  // A node of 0.5.0 sends archived messages only if it gets this header.
-  if (withArchive) return { 'fastpaca-archived': 'naming-losses' };
-  return { [WITHOUT_ARCHIVE_HEADER]: 'true' };
+  return withArchive ? {} : { [WITHOUT_ARCHIVE_HEADER]: 'true' };
 }
 
 export function wantsArchive(headers: object): boolean {

@@ -3,7 +3,7 @@
  * from any node. Methods throw ApiError.
  */
 import { hash } from 'node:crypto';
-import { ERASED_PEOPLE_GROUP, firstFormatOf, pastErasures } from '../contexts/index.ts';
+import { ERASED_PEOPLE_GROUP, pastErasures } from '../contexts/index.ts';
 import type { CommandOf, PastErasure, Reply } from '../contexts/index.ts';
 import { accepted } from '../queries/index.ts';
 import { encodeForCluster, type Router } from '../replication/index.ts';
@@ -24,8 +24,6 @@ interface ErasedPeopleOptions {
   readonly rows: Pick<Storage, 'get'>;
   readonly router: GroupRouter & Pick<Router, 'propose' | 'hasFormat'>;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
-  /** See src/cluster/format-gate.ts. */
-  readonly commandFormat: (deadline: number) => number | Promise<number>;
   readonly timeoutMs: number;
 }
 
@@ -63,11 +61,8 @@ export class ErasedPeople {
     return this.#propose({ type: 'undo_erasure', context: '', ...undo });
   }
 
-  /** A cluster has no register until all its nodes can decode these commands. */
   async #propose(command: CommandOf<'note_erasure'> | CommandOf<'undo_erasure'>): Promise<void> {
-    const { router, commandFormat, timeoutMs } = this.#options;
-    const format = await commandFormat(performance.now() + timeoutMs);
-    if (format < firstFormatOf('erasedPeople')) return;
+    const { router } = this.#options;
     const bytes = encodeForCluster(router, command);
     const reply = (await router.propose(ERASED_PEOPLE_GROUP, bytes, 'essential')) as Reply;
     accepted('', command.type, reply);

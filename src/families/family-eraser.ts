@@ -11,7 +11,6 @@ import { ApiError, nullIfUnreadable, nullOn } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { slices } from '../base/time-slices.ts';
-import { invalid } from '../base/validation.ts';
 import { ALL_GROUPS } from '../catalog/index.ts';
 import { plainId, STRAY_FIELD } from '../contexts/index.ts';
 import type { MessageName } from '../ingest/index.ts';
@@ -77,8 +76,7 @@ export class FamilyEraser {
     const { store } = this.#parts;
     // Link the strays (strays.ts) first: the purge deletes the marks by which they are found.
     let failure: ApiError | undefined;
-    if (caller.family !== false && store.erasesFamilies)
-      await this.#linked(id, caller, (error) => (failure = error));
+    if (caller.family !== false) await this.#linked(id, caller, (error) => (failure = error));
     const named = await store.purge(id);
     if (failure !== undefined) throw new ApiError(failure.code, UNSEARCHED, { outcome: 'unknown' });
     const family = new Family(this.#parts, { id, ...named }, caller);
@@ -194,14 +192,6 @@ export class FamilyEraser {
    * context is gone or tombstoned, so that the plain command reports the error.
    */
   async #chatOf(id: string, caller: Caller): Promise<Chat | null> {
-    const { store } = this.#parts;
-    if (!store.erasesFamilies) {
-      if (caller.family !== true) return null;
-      throw invalid(
-        'family',
-        'Until all nodes are upgraded, family=true works only for a purge without keep_id.',
-      );
-    }
     const info = await this.#linked(id, caller);
     if (info === null || info.isDeleted === true) return null;
     if (info.family === undefined && caller.family !== true) return null;

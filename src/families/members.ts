@@ -74,7 +74,7 @@ export class Family {
 
   /** The groups in which a member can be created. */
   get groups(): readonly number[] {
-    // family=true also covers members that programs and nodes of 0.5.0 create, in any group.
+    // family=true also covers members that programs or older releases have created in any group.
     return this.#extent.family === true ? ALL_GROUPS : groupsOfFamily(this.#root);
   }
 
@@ -95,7 +95,7 @@ export class Family {
     const spared: string[] = [];
     await inTurns([...ids], AT_ONCE, async (id) => {
       const info = await store.typed.info(id, 'linearizable').catch(nullOn('context_not_found'));
-      const isMember = info === null || id === root || this.#namesRoot(info);
+      const isMember = info === null || id === root || info.family?.root === this.#root;
       if (!isMember) return;
       if (await this.#reaches({ id, info })) all.push({ id, info });
       else spared.push(id);
@@ -148,11 +148,6 @@ export class Family {
     const filter = this.#filter();
     if (filter !== null && this.#extent.covers(this.#root))
       await this.#parts.eraser.fence(tenantOf(this.#named.id), filter, this.groups);
-  }
-
-  #namesRoot(info: ContextInfo): boolean {
-    // Nodes of 0.5.0 do not report a context's family, so the index's hit is trusted.
-    return info.family?.root === this.#root || !this.#parts.store.erasesFamilies;
   }
 
   async #reaches({ id, info }: Member): Promise<boolean> {

@@ -99,8 +99,6 @@ export interface Turn {
    * unchanged the settings that a context got from its application.
    */
   readonly apps?: Pick<Apps, 'of'>;
-  /** The cluster stores who has set a setting. Present together with `apps`. */
-  readonly storesSetters?: boolean;
   /** Rejects with ApiError if this application has reached its daily limit. */
   readonly assertBelowLimit?: (app: string) => Promise<void>;
   /**

@@ -127,10 +127,6 @@ function useOutsideGateway(
   return { name: EVERY_APP, entry: EMPTY_ENTRY, isCovered: true, write };
 }
 
-export function withoutBudgets(all: AppDefaults): AppDefaults {
-  return new Map([...all].map(([name, entry]) => [name, { ...entry, tokenBudget: undefined }]));
-}
-
 function appAfter({ metadataText }: PutSettings, current: ContextConfig | null): string {
   const named = metadataText && labelledFields({ metadataText }).get(APP_FIELD);
   return named || labelledFields(current).get(APP_FIELD) || (current?.app?.name ?? EVERY_APP);

@@ -2,7 +2,7 @@
  * Client JSON in, validated commands with token counts out; large bodies are handled on worker threads. Imports neither
  * storage nor http.
  */
-export { EVERY_APP, firstSettings, forkedWithDefaults, withAppDefaults, withEntry, withoutBudgets } from './app-defaults.ts';
+export { EVERY_APP, firstSettings, forkedWithDefaults, withAppDefaults, withEntry } from './app-defaults.ts';
 export type { AppDefaults, ContextDefaults, EntryUse } from './app-defaults.ts';
 export { fileDigest, isLink, linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';

@@ -44,7 +44,7 @@ export interface WindowQuery extends WindowSelection, AsValue {
   readonly provider: Provider | null;
   /** Lifetime of the marks for the provider's prompt cache; absent: no marks. */
   readonly cacheTtl?: CacheTtl | undefined;
-  /** Says whether one mark is due, and adds it to Anthropic's format unless `asSpelt`. Nodes of 0.5.0 ignore it. */
+  /** Says whether one mark is due, and adds it to Anthropic's format unless `asSpelt`. */
   readonly autoCache?: boolean | undefined;
   /** Adds the seqs of the questions. */
   readonly turns?: boolean;
@@ -146,10 +146,10 @@ export type ReadVerb =
   | { readonly verb: 'compactions'; readonly query: CompactionsQuery }
   /** The next piece of a summary, as the JSON of a Piece. */
   | { readonly verb: 'piece'; readonly query: PieceQuery }
-  /** The JSON of StoredSummaries. Needs CHOICE_FORMAT. */
+  /** The JSON of StoredSummaries. */
   | { readonly verb: 'summaries'; readonly query: SummariesQuery }
   | { readonly verb: 'costs'; readonly query: CostsQuery }
-  /** A call with its request, by the id of its answer or its own. These four need CHOICE_FORMAT. */
+  /** A call with its request, by the id of its answer or its own. */
   | { readonly verb: 'call'; readonly id: string }
   | { readonly verb: 'calls'; readonly query: CallsQuery }
   /** The seq at which the answer with this id ends, in digits; 0 if there is none. */
@@ -211,7 +211,7 @@ export interface SliceQuery extends Omit<MessagesQuery, 'limit'> {
   readonly lastSeq: number | null;
   /** The messages may be read again soon, unlike those of an export. */
   readonly isCached?: boolean;
-  /** Messages that lack one of these phrases may be left out. Nodes of 0.5.0 ignore it. */
+  /** Messages that lack one of these phrases may be left out. */
   readonly phrases?: readonly string[] | undefined;
 }
 

@@ -1,6 +1,6 @@
 /** Answers of reads as values, for callers within the server. Names are those of the API. */
 import type { JsonObject } from '../base/json.ts';
-import { membershipOf, settersOf, type Membership, type Ownership } from '../contexts/index.ts';
+import { membershipOf, type Membership, type Ownership } from '../contexts/index.ts';
 import type { ContextConfig, ContextHeader, SetSettings, Strategy } from '../contexts/index.ts';
 import { appOf, belongingOf, fitOf, policyOf } from './render.ts';
 
@@ -22,10 +22,8 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly token_budget: number;
   /** The settings as they are stored, for planning a change. */
   readonly settings: SetSettings;
-  /** Who has written in the context. Absent if a node of 0.5.0 answers. */
-  readonly people?: Pick<Ownership, 'hasAuthors' | 'merges' | 'hadUser' | 'asker'>;
-  /** Whether the default budget was chosen. Only nodes of 0.5.0 read it. */
-  readonly hasDefaultBudget?: boolean;
+  /** Who has written in the context. */
+  readonly people: Pick<Ownership, 'hasAuthors' | 'merges' | 'hadUser' | 'asker'>;
   readonly trigger_ratio?: number;
   readonly ttl_seconds?: number | null;
   readonly app?: { readonly name: string; readonly follows: readonly string[] };
@@ -100,7 +98,6 @@ export function contextInfo(id: string, config: ContextConfig, header: ContextHe
     token_budget: budget,
     settings: setSettingsOf(config),
     people: { hasAuthors, merges, hadUser, asker },
-    hasDefaultBudget: settersOf(config).tokenBudget === 'default',
     trigger_ratio: config.triggerRatio,
     ttl_seconds: config.ttlSeconds || null,
     fixed_tokens: header.fixedTokens,

@@ -2,7 +2,7 @@
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { authoredAnswer } from './share-of-person.ts';
-import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, hasWritten, readAuthor, incarnationOf, isCold, lastMessageAt, membershipOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, CHOICE_FORMAT, COMMAND_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type MessageRow, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, hasWritten, readAuthor, incarnationOf, isCold, lastMessageAt, membershipOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, SERVED_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type MessageRow, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -280,8 +280,8 @@ function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVer
 function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
   const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkTagger(query.to));
   if ('ok' in command) throw replyError(source.id, command);
-  // The asking node may be of 0.5.0, unless setters are stored.
-  return Buffer.from(encodeCommand(command, command.plan?.config.setBy === undefined ? COMMAND_FORMAT_MIN : CHOICE_FORMAT));
+  // The asking node may be of the previous release.
+  return Buffer.from(encodeCommand(command, SERVED_FORMAT_MIN));
 }
 
 /** Whether a slice goes through the cache of blocks. A block has fixed seqs, so appends do not change it. */

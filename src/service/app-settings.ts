@@ -1,14 +1,11 @@
 /** Which application a context belongs to, and whether its settings are behind that entry. */
-import { isTenantName } from '../base/tenant-names.ts';
-import type { Apps } from '../config/apps.ts';
-import { APP_FIELD, labelledFields, type ContextConfig } from '../contexts/index.ts';
+import type { ContextConfig } from '../contexts/index.ts';
 import {
   EVERY_APP,
   hasOutdatedLimit,
   settingsToStore,
   withAppDefaults,
   type AppDefaults,
-  type PutSettings,
 } from '../ingest/index.ts';
 import type { ContextInfo } from '../queries/index.ts';
 
@@ -49,26 +46,4 @@ export class Following {
     this.#checked.set(current, all);
     return false;
   }
-}
-
-interface Put {
-  /** The settings before the change; null if the PUT creates the context. */
-  readonly current: ContextConfig | null;
-  /** The settings after the change. */
-  readonly merged: ContextConfig;
-  readonly apps: Pick<Apps, 'of'> | undefined;
-}
-
-/**
- * Links a context of an application when a caller turns its expiry off. Only the link records that
- * choice while a cluster has nodes of 0.5.0, and the export of 0.5.0 reads it there.
- */
-export function withOwnTtl(change: PutSettings, { current, merged, apps }: Put): PutSettings {
-  const isExempt = change.ttlSeconds === 0 && change.setBy?.ttlSeconds === 'caller';
-  if (!isExempt || (change.link ?? current?.app) !== undefined) return change;
-  const label =
-    labelledFields(merged).get(APP_FIELD) || labelledFields(current).get(APP_FIELD) || '';
-  const isCovered = label === '' ? apps?.of(EVERY_APP).ttlSeconds : isTenantName(label);
-  if (!isCovered) return change;
-  return { ...change, link: { name: label || EVERY_APP, hasUpstream: false } };
 }

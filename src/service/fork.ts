@@ -18,20 +18,18 @@ interface ForkAccess {
   readonly propose: (command: Command) => Promise<Reply>;
   readonly attachments: Pick<Attachments, 'copy'>;
   readonly origin?: Origin | undefined;
-  /** The cluster stores who has written the values of metadata. */
-  readonly storesContributors?: boolean;
   readonly appDefaults?: AppDefaults | undefined;
 }
 
 /** Resolves once readers find the new context. Throws ApiError context_exists, and those of reads and writes. */
-export async function fork({ reads, propose, attachments, origin, appDefaults, storesContributors }: ForkAccess, source: string, { id, atSeq, metadata, isCopy }: ForkRequest, client: ClientName): Promise<void> {
+export async function fork({ reads, propose, attachments, origin, appDefaults }: ForkAccess, source: string, { id, atSeq, metadata, isCopy }: ForkRequest, client: ClientName): Promise<void> {
   const cancel = async (error: unknown): Promise<never> => {
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
     await propose({ type: 'cancel_copy', context: id });
     throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
-  const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: true, carriesAskers: true, hasOwnership: origin !== undefined, ...(storesContributors && origin && { contributor: origin.person }) };
+  const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: true, carriesAskers: true, hasOwnership: origin !== undefined, ...(origin && { contributor: origin.person }) };
   for (let query = start; ; ) {
     const { body, mayHaveAttachments = false } = await reads.read(source, { verb: 'copy', query }, 'linearizable', client).catch((error: unknown) => {
       if (query.version === null) throw notApplied(error);

@@ -3,12 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { GROUP_COUNT } from '../base/constants.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { minus, seqsOf, union, type SeqRanges } from '../base/seq-ranges.ts';
-import {
-  CONTENTS_AT_ONCE,
-  ERASED_AT_ONCE,
-  FILES_AT_ONCE,
-  firstFormatOf,
-} from '../contexts/index.ts';
+import { CONTENTS_AT_ONCE, ERASED_AT_ONCE, FILES_AT_ONCE } from '../contexts/index.ts';
 import type { AuthoredCursor, Command, Contributed, Reply, Share } from '../contexts/index.ts';
 import { accepted, type AuthoredAnswer } from '../queries/index.ts';
 import { NO_CLIENT, type ContextReads } from '../reads/index.ts';
@@ -188,12 +183,9 @@ export class People {
     groups: readonly number[] = Array.from({ length: GROUP_COUNT }, (_, group) => group),
   ): Promise<void> {
     const { router } = this.#options;
-    const rounds = router.hasFormat(firstFormatOf('singleFence')) ? [true] : [false, true];
     const inGroup = async (group: number): Promise<void> => {
-      for (const isFinal of rounds) {
-        const command = encodeForCluster(router, { type: 'fence', context: '', hashes, isFinal });
-        accepted('', 'fence', (await router.propose(group, command, 'essential')) as Reply);
-      }
+      const fence = encodeForCluster(router, { type: 'fence', context: '', hashes, isFinal: true });
+      accepted('', 'fence', (await router.propose(group, fence, 'essential')) as Reply);
     };
     await Promise.all(groups.map(inGroup));
   }

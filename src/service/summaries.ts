@@ -13,7 +13,6 @@ import {
   CLAIM_TTL_SECONDS_MAX,
   decodeCommand,
   encodeCommand,
-  hasRule,
   LIFE_FORMAT,
   type Command,
   type ContextConfig,
@@ -78,7 +77,6 @@ export const SUMMARY_BODY = {
 
 interface SummariesOptions {
   readonly reads: ContextReads;
-  readonly commandFormat: () => number | Promise<number>;
   readonly propose: (command: Command) => Promise<Reply>;
   /** Encodes the body of a compaction, with the tokenizer of the context. */
   readonly prepare: (id: string, body: Buffer, client: ClientName) => Promise<Prepared>;
@@ -110,17 +108,13 @@ export class Summaries {
     return null;
   }
 
-  /**
-   * The context's summaries and their sources; null while the cluster's format has none of
-   * requests.
-   */
+  /** The context's summaries and their sources. */
   async stored(
     id: string,
     query: SummariesQuery,
     { freshness, client }: Pick<Reading, 'freshness' | 'client'>,
-  ): Promise<StoredSummaries | null> {
-    const { reads, commandFormat } = this.#options;
-    if (!hasRule(await commandFormat(), 'summariesOfRequests')) return null;
+  ): Promise<StoredSummaries> {
+    const { reads } = this.#options;
     const { body } = await reads.read(id, { verb: 'summaries', query }, freshness, client);
     return JSON.parse(body.toString());
   }

@@ -10,14 +10,13 @@ import { splitList, type MessageList } from '../ingest/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
 import type { AttachmentForm, Attachments } from './attachments.ts';
 import {
-  setSettingsOf,
   type ChangeTimes,
   type ContextInfo,
   type Freshness,
   type OpenDraft,
   type WindowFields,
 } from '../queries/index.ts';
-import { decodeSettings, type Reads } from '../reads/index.ts';
+import { type Reads } from '../reads/index.ts';
 
 export interface StoredMessage extends ItemMessage {
   readonly seq: number;
@@ -69,11 +68,7 @@ export class TypedReads {
 
   async info(id: string, freshness: Freshness): Promise<ContextInfo> {
     const answer = await this.#reads.read(id, { verb: 'get', asValue: true }, freshness);
-    const info = valueOf(answer.info);
-    // A node of 0.5.0 leaves the settings out.
-    if (Object.hasOwn(info, 'settings')) return info;
-    const stored = await this.#reads.read(id, { verb: 'settings' }, freshness);
-    return { ...info, settings: setSettingsOf(decodeSettings(stored.body).config) };
+    return valueOf(answer.info);
   }
 
   async changeTimes(id: string, freshness: Freshness): Promise<ChangeTimes> {
@@ -81,7 +76,7 @@ export class TypedReads {
     return valueOf((await this.#reads.read(id, verb, freshness)).times);
   }
 
-  /** Whether `writer` has written in the context. False if a node of 0.5.0 answers. */
+  /** Whether `writer` has written in the context. */
   async hasWritten(id: string, writer: string, freshness: Freshness): Promise<boolean> {
     const verb = { verb: 'get', asValue: true, writer } as const;
     return (await this.#reads.read(id, verb, freshness)).hasWritten === true;

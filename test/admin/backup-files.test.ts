@@ -71,6 +71,11 @@ test('a backup that began on a cluster of 0.5.0 keeps gzip, also after an upgrad
   await assertSaved(folder, '.gz');
 });
 
+test('a backup with the archive refuses older nodes by name', async () => {
+  const saving = save(newDirectory(), { command: 11, withoutArchive: false });
+  await assert.rejects(saving, /older than 0\.6\.0.*--without-archive/);
+});
+
 test('a resumed backup keeps the archive, although a crash has lost an empty file', async () => {
   const folder = newDirectory();
   await assert.rejects(save(folder, { refused: 200, withoutArchive: false }), /group 200/);

@@ -57,7 +57,7 @@ async function waitsFor(node: NodeProcess, members: string): Promise<void> {
 }
 
 // The first release follows below, and test/service/upgrade.long.ts has the previous one.
-for (const format of [4, 5, 6, 7, 8, 9, 10] as const) {
+for (const format of [4, 5, 6, 7, 8, 9, 10, 11] as const) {
   const release = RELEASES[format];
   test(`a node of ${release} keeps its data, and stores the first writes as sent`, async (t) => {
     const node = (await startRelease(t, 1, releasedServer(release))).node(0);

@@ -1,5 +1,5 @@
 /**
- * Random histories of all commands, in all formats up to 11, give the same replies and the same
+ * Random histories of all commands, in all formats up to 12, give the same replies and the same
  * writes in the same order as in the release. Replicas compare a hash of them during an upgrade.
  */
 import assert from 'node:assert/strict';

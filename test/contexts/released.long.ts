@@ -68,8 +68,8 @@ const anyEnding = fc.constantFrom<today.Command>(
 );
 
 // Replicas compare a hash of their writes, so even the order must be the same during an upgrade.
-// histories.long.ts has the release of format 11.
-for (const format of [5, 6, 7, 8, 9, 10] as const) {
+// histories.long.ts has the release of format 12.
+for (const format of [5, 6, 7, 8, 9, 10, 11] as const) {
   const release = RELEASES[format];
   it(`writes drafts, erasures and purges of format ${format} as ${release} does`, async () => {
     const folder = checkOutRelease(['src'], release);
@@ -96,7 +96,7 @@ for (const format of [5, 6, 7, 8, 9, 10] as const) {
   });
 }
 
-for (const format of [9, 10] as const) {
+for (const format of [9, 10, 11] as const) {
   const release = RELEASES[format];
   it(`notes the people of a room in format ${format} as ${release} does`, async () => {
     const folder = checkOutRelease(['src'], release);

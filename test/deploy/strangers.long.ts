@@ -8,7 +8,6 @@ import { parseEnv } from 'node:util';
 import { parse } from 'yaml';
 import { until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
-import { releasedServer, RELEASES } from '../support/released.ts';
 import { podEnv, render } from './chart.ts';
 import { compose, environment, IMAGE, ON_HOST, SERVER, type File } from './containers.ts';
 import { Hosts } from './hosts.ts';
@@ -122,39 +121,4 @@ test('the chart asks for a key, and is open only with auth.enabled=false', async
   };
   assertAsksForKey(await startPod());
   assert.equal((await startPod('auth.enabled=false')).call(0, '/v1/access').status, 200);
-});
-
-test('an upgrade of a cluster without keys halts at the first node, and goes on with a key', async (t) => {
-  const hosts = hostsFor(t, 3);
-  const released = releasedServer(RELEASES[11]);
-  chmodSync(join(released, '../..'), 0o755);
-  const env = { ...ON_HOST, FASTPACA_CLUSTER_SEED: 'fastpaca.internal:4000' };
-  const nodes = [0, 1, 2].map((at) => hosts.start(at, env, [process.execPath, released]));
-  await hosts.ready();
-  const written: string[] = [];
-  const write = async (at: number): Promise<void> => {
-    const text = `Message ${written.length}`;
-    const flags = [...WITH_KEY, '--header', `idempotency-key: ${written.length}`, ...said(text)];
-    await until(text, () => hosts.call(at, '/v1/contexts/a/messages', ...flags).status === 201);
-    written.push(text);
-  };
-  await write(0);
-
-  for (const [at, node] of nodes.entries()) {
-    node.kill();
-    await once(node, 'close');
-    for (const settings of at === 0 ? [env, ON_HOST] : []) {
-      assert.deepEqual(await once(hosts.start(at, settings, SERVER), 'close'), [2, null]);
-      await write(1);
-    }
-    const check = hosts.start(at, ON_HOST, [...SERVER, '--check']);
-    assert.deepEqual(await once(check, 'close'), [1, null]);
-    hosts.start(at, { ...env, FASTPACA_API_KEY: KEY }, SERVER);
-    await until('the upgraded node', () => hosts.call(at, '/health/ready').status === 200);
-    await write(at);
-  }
-  assert.match(hosts.output[0] ?? '', /CLUSTER_SEED names fastpaca[^]*the data directory names 10/);
-  assertAsksForKey(hosts);
-  const { text } = hosts.call(0, '/v1/contexts/a/messages', ...WITH_KEY);
-  assert.deepEqual(text.match(/Message \d+/g), written);
 });

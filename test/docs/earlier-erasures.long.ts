@@ -1,4 +1,4 @@
-/** The changelog's command finds the copies that an erasure of the previous release has left. */
+/** The changelog's command finds the copies that an erasure of 0.5.0 has left. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';

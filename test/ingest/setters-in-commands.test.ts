@@ -1,4 +1,4 @@
-/** Setters in commands and rows: format 12 keeps them, and format 11 has the bytes of 0.5.0. */
+/** Setters in commands and rows. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -7,7 +7,6 @@ import {
   DEFAULT_CONFIG,
   EMPTY_WINDOW,
   encodeCommand,
-  TURN_FORMAT,
   type Command,
   type ContextConfig,
 } from '../../src/contexts/index.ts';
@@ -42,11 +41,6 @@ function commandsWith(config: ContextConfig): Command[] {
 }
 
 const withSetters = commandsWith({ ...DEFAULT_CONFIG, setBy: SET_BY });
-
-test('no command carries setters while a cluster has nodes of 0.5.0', () => {
-  const encoded = (commands: Command[]) => commands.map((each) => encodeCommand(each, TURN_FORMAT));
-  assert.deepEqual(encoded(withSetters), encoded(commandsWith(DEFAULT_CONFIG)));
-});
 
 test('each command with settings carries their setters from format 12 on', () => {
   for (const command of withSetters) {

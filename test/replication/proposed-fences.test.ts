@@ -69,18 +69,13 @@ test('a new leader keeps it out too, although it has not applied the fence yet',
   );
 });
 
-test('an erasure commits one fence in each group, and two beside nodes of 0.5.0', async () => {
-  for (const [format, each] of [
-    [COMMAND_FORMAT, 1],
-    [11, 2],
-  ] as const) {
-    let commits = 0;
-    const router = {
-      hasFormat: (needed: number) => needed <= format,
-      propose: async () => ({ ok: true, type: 'fence', commit: ++commits }),
-    };
-    const unused = () => assert.fail();
-    await new People({ router, reads: { read: unused }, propose: unused }).fence(hashes);
-    assert.equal(commits, each * GROUP_COUNT);
-  }
+test('an erasure commits one fence in each group', async () => {
+  let commits = 0;
+  const router = {
+    hasFormat: () => true,
+    propose: async () => ({ ok: true, type: 'fence', commit: ++commits }),
+  };
+  const unused = () => assert.fail();
+  await new People({ router, reads: { read: unused }, propose: unused }).fence(hashes);
+  assert.equal(commits, GROUP_COUNT);
 });

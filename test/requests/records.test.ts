@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { formerKey, RecordedRequests, requestKeysOf, Source } from '../../src/contexts/index.ts';
+import { Recorder } from '../../src/gateway/end/recorder.ts';
 import { assistant, startApps, system } from '../gateway/apps/setup.ts';
 import { user } from '../gateway/calls/setup.ts';
 import { json, say } from '../support/model/index.ts';
@@ -213,10 +214,10 @@ test('if a server repeats an id, it names the newest answer', async () => {
 });
 
 test("an answer's id names a call that was stored without a record, as by 0.5.0", async (t) => {
-  const format = t.mock.getter(node.store.records, 'isAvailable', () => false);
+  const recording = t.mock.method(Recorder.prototype, 'recordOf', async () => undefined);
   const old = await ask('contexts/old/chat/completions', { messages: [user('First')] });
   await ask('contexts/old/chat/completions', { messages: [user('Second')] });
-  format.mock.restore();
+  recording.mock.restore();
   const expected = { request_missing: 'not_recorded', api: null, answer_seqs: [2] };
   assert.partialDeepStrictEqual(await get(old.record), expected);
   assert.equal((await get(`old/messages/by-id/${old.id}`))['seq'], 2);

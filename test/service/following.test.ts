@@ -1,13 +1,12 @@
 /** How writes bring a context's settings up to its application's entry. */
 import assert from 'node:assert/strict';
-import { after, test, type TestContext } from 'node:test';
+import { after, test } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { defaultsIn, parseApps } from '../../src/config/apps-file.ts';
-import { settersOf, TURN_FORMAT } from '../../src/contexts/index.ts';
-import { settingsOf } from '../../src/ingest/index.ts';
-import { GROUP, Mesh } from '../support/mesh.ts';
+import { settersOf } from '../../src/contexts/index.ts';
+import { Mesh } from '../support/mesh.ts';
 
-const IDS = ['c', 'replaced', 'rewound', 'finished', 'cut', 'old', 'fork', 'new'];
+const IDS = ['c', 'replaced', 'rewound', 'finished', 'cut'];
 const apps = { defaults: defaultsIn(parseApps({}, assert.fail)), of: () => Object() };
 const mesh = await Mesh.start(1, { groups: [...new Set(IDS.map(groupOf))], apps });
 after(() => mesh.close());
@@ -71,36 +70,4 @@ test('an append is cut to the budget that it stores', async () => {
   setBudget(100);
   await store.append('cut', json({ message }), null);
   assert.ok(headerOf('cut').window.tokens <= 100);
-});
-
-/** Until the test ends. */
-function useFormerFormat(cluster: Mesh, t: TestContext): void {
-  const { topology } = cluster;
-  cluster.topology = { ...topology, formats: { ...topology.formats, command: TURN_FORMAT } };
-  t.after(() => (cluster.topology = topology));
-}
-
-test("while no setters are stored, an existing context does not take the entry's budget", async (t) => {
-  useFormerFormat(mesh, t);
-  setBudget(null);
-  await store.append('old', json({ create: {}, message }), null);
-  setBudget(500);
-  await store.put('old', settingsOf({ metadata: { title: 'A' } }));
-  await store.patchMetadata('old', { title: 'B' });
-  await store.fork('old', { id: 'fork', atSeq: null, metadata: null });
-  await store.put('new', {});
-  assert.deepEqual(
-    ['old', 'fork', 'new'].map((id) => configOf(id).tokenBudget),
-    [8000, 8000, 500],
-  );
-});
-
-test('while no setters are stored, a node without the replica reads nothing to append', async (t) => {
-  const cluster = await Mesh.start(4, { groups: [GROUP], apps });
-  t.after(() => cluster.close());
-  useFormerFormat(cluster, t);
-  const stranger = cluster.strangers(GROUP)[0] ?? assert.fail();
-  await stranger.store.append('c', json({ create: {}, message }), null);
-  const sent = cluster.requests.filter(({ from }) => from === stranger.name);
-  assert.equal(new Set(sent.map(({ kind }) => kind)).size, 1);
 });

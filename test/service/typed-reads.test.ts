@@ -1,10 +1,9 @@
-/** Reads as values, from the replicas of this node, of another node, and of a node of 0.5.0. */
+/** Reads as values, from the replicas of this node and of another node. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { parseDraft, settingsOf } from '../../src/ingest/index.ts';
-import type { ContextInfo } from '../../src/queries/index.ts';
-import { TypedReads } from '../../src/service/typed-reads.ts';
+import type { TypedReads } from '../../src/service/typed-reads.ts';
 import { Mesh } from '../support/mesh.ts';
 
 const ID = 'c';
@@ -12,18 +11,14 @@ const READING = { freshness: 'linearizable', client: () => '' } as const;
 const TRAP = ',"messages":[],"used_tokens":1';
 
 let mesh: Mesh;
-/** Of a node with a replica, of one without, and of one whose peers are of 0.5.0. */
-let reads: { here: TypedReads; remote: TypedReads; earlier: TypedReads };
+/** Of a node with a replica, and of one without. */
+let reads: { here: TypedReads; remote: TypedReads };
 
 before(async () => {
   mesh = await Mesh.start(4, { groups: [groupOf(ID)] });
   const { store } = await mesh.leader(groupOf(ID));
   const remote = mesh.strangers(groupOf(ID))[0]?.store ?? assert.fail('every node has a replica');
-  const earlier = new TypedReads(
-    { read: async (...read) => withoutSettings(await remote.reads.read(...read)) },
-    remote.attachments,
-  );
-  reads = { here: store.typed, remote: remote.typed, earlier };
+  reads = { here: store.typed, remote: remote.typed };
 
   const policy = { strategy: 'skip_parts', config: { recall_tokens: 0, mask: true } };
   await store.put(ID, settingsOf({ policy, metadata: { user: 'u' }, ttl_seconds: 600 }));
@@ -38,18 +33,10 @@ before(async () => {
 
 after(() => mesh.close());
 
-function withoutSettings<Answer extends { readonly info?: ContextInfo }>(answer: Answer): Answer {
-  if (answer.info === undefined) return answer;
-  const { settings: _settings, ...info } = answer.info;
-  return { ...answer, info };
-}
-
 test('a context and its drafts have the values of their JSON', async () => {
   const info = await reads.here.info(ID, 'linearizable');
-  assert.equal(info.hasDefaultBudget, true);
   assert.deepEqual(await reads.remote.info(ID, 'linearizable'), info);
-  assert.deepEqual(await reads.earlier.info(ID, 'linearizable'), info);
-  const { settings: _settings, hasDefaultBudget: _flag, people: _people, ...shown } = info;
+  const { settings: _settings, people: _people, ...shown } = info;
   const { body } = await (
     await mesh.leader(groupOf(ID))
   ).store.reads.read(ID, { verb: 'get' }, 'linearizable');
@@ -70,11 +57,11 @@ test('a window has the same fields and messages from any replica, also from its 
         const json = JSON.stringify({ ...fields, config_revision: undefined });
         return { fields: JSON.parse(json), messages: messages.map((each) => String(each.json)) };
       };
-      const parsed = await window(reads.earlier);
+      const parsed = await window(reads.remote);
       assert.equal(parsed.fields.version, 4);
       assert.equal(parsed.fields.truncated, budgetTokens !== null);
       assert.match(parsed.messages.at(-1) ?? '', /"role":"user"/);
-      for (const each of [reads.here, reads.here, reads.remote, reads.earlier]) {
+      for (const each of [reads.here, reads.here, reads.remote, reads.remote]) {
         assert.deepEqual(await window(each), parsed);
       }
     }

@@ -20,8 +20,8 @@ for (const node of [c, d]) node.start();
 await cluster.ready();
 
 test('an operator tells the nodes apart by their versions, at any node', async () => {
-  const expected = ['0.5.0', '0.5.0', PROGRAM_VERSION, PROGRAM_VERSION];
-  assert.notEqual(PROGRAM_VERSION, '0.5.0');
+  const expected = ['0.6.0', '0.6.0', PROGRAM_VERSION, PROGRAM_VERSION];
+  assert.notEqual(PROGRAM_VERSION, '0.6.0');
   for (const { url } of [a, d]) {
     await until('the versions', async () => {
       const nodes = (await call(`${url}/v1/cluster`)).json['nodes'] as { version: string }[];

@@ -86,6 +86,8 @@ export async function backup(options: BackupOptions): Promise<Manifest> {
   const { folder } = options;
   const { cluster_id, formats: formatsAtStart } = await clusterOf(options);
   const withArchive = options.withoutArchive !== true;
+  // Such nodes would send no archived messages.
+  if (withArchive && (formatsAtStart?.command ?? ZSTD_FORMAT) < ZSTD_FORMAT) throw new CliError(ExitCode.refused, 'the nodes are older than 0.6.0: use the command line of their release, or --without-archive');
   const { started_at, with_archive = false } = await openFolder(options, { cluster_id, started_at: new Date().toISOString(), with_archive: withArchive });
   const packing = await packingOf(folder, formatsAtStart);
   await new GroupCopier(options, packing).copyAll({ needsArchived: withArchive && with_archive });

@@ -71,5 +71,5 @@ async function restoreContexts(command: Command, { path, ...wanted }: { readonly
   // Scripts of earlier releases pass --prefix and --tenant without --yes.
   const { user, metadata } = command.opts<Options>();
   const asks = (user ?? metadata) !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
-  await new ContextsRestore({ client, folder, server, commandFormat: formats?.command, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();
+  await new ContextsRestore({ client, folder, server, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();
 }

@@ -10,12 +10,11 @@ import { hasCode, settersIn } from '../../../sdk/src/client/errors.ts';
 import { coversContext } from '../../../src/base/rights.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import type { Access } from '../access.ts';
-import { userHeader } from '../../../sdk/src/client/user-header.ts';
 import type { Session } from '../connection.ts';
 import { isImported } from '../diagnostics/imported.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { refusal } from '../files/records.ts';
-import { filtered, isFilled, quoted, Refusal, type ForeignMessage } from '../formats/index.ts';
+import { filtered, isFilled, Refusal, type ForeignMessage } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/messages/message-limits.ts';
 import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
@@ -192,11 +191,9 @@ export class Store {
     const isImport = (info?.message_count ?? 0) === 0 || info?.imported_seq !== undefined;
     let version = info?.version ?? 0;
     let index = match.count;
-    for (const batch of batchesOf(match.rest, { slots: slots.slice(index), isImport })) {
-      const asImport = { imported: times, if_version: version };
-      const answer = isImport
-        ? await context.append(batch, asImport)
-        : await this.#appendAsAuthor(context, batch, version);
+    for (const batch of batchesOf(match.rest, slots.slice(index))) {
+      const options = { if_version: version, ...(isImport && { imported: times }) };
+      const answer = await context.append(batch, options);
       for (const message of answer.messages) {
         if (calls.has(index)) match.versions.set(index, message.version);
         index += 1;
@@ -204,24 +201,6 @@ export class Store {
       ({ version } = answer);
       onAdded(batch.length);
     }
-  }
-
-  /**
-   * Appends with the author in the `Fastpaca-User` header. Until all nodes are upgraded, a
-   * message's `author` counts for ownership only that way, or in an import.
-   */
-  #appendAsAuthor(context: Context, messages: ForeignMessage[], version: number) {
-    const author = messages[0]?.author;
-    if (author === undefined) return context.append(messages, { if_version: version });
-    if (/\p{Cc}/u.test(author)) {
-      throw refusal(`the author ${quoted(author)} cannot continue ${context.id}. ${RENAME}`);
-    }
-    return this.#client.request<{ version: number; messages: { version: number }[] }>({
-      method: 'POST',
-      path: `/contexts/${encodeURIComponent(context.id)}/messages`,
-      headers: { 'fastpaca-user': userHeader(author) },
-      body: { messages, if_version: version },
-    });
   }
 
   async #updateExisting(context: Context, conversation: Conversation, info: ContextInfo) {
@@ -409,7 +388,7 @@ async function storedSteps(context: Context): Promise<Set<string>> {
 /** Splits the messages into appends. `slots` has one entry for each message. */
 function* batchesOf(
   messages: Iterable<ForeignMessage>,
-  { slots, isImport }: { slots: Conversation['slots']; isImport: boolean },
+  slots: Conversation['slots'],
 ): Generator<ForeignMessage[], void> {
   let batch: ForeignMessage[] = [];
   let index = 0;
@@ -421,10 +400,9 @@ function* batchesOf(
     // author would become its owner, even after anonymous questions.
     const isFirstAuthor: boolean = !hasAuthors && message.author !== undefined;
     hasAuthors ||= isFirstAuthor;
-    const needsRequest = isImport ? isFirstAuthor : message.author !== batch[0]?.author;
     const length = slots[index++]?.bytes ?? 0;
     const isFull = bytes + length > BATCH_BYTES || parts + message.parts.length > CALLS_MAX;
-    if (batch.length === BATCH_MESSAGES || ((isFull || needsRequest) && batch.length > 0)) {
+    if (batch.length === BATCH_MESSAGES || ((isFull || isFirstAuthor) && batch.length > 0)) {
       yield batch;
       [batch, bytes, parts] = [[], 0, 0];
     }

@@ -36,8 +36,7 @@ export interface Restorable extends SavedContext {
 interface PageOptions {
   readonly folder: Folder;
   readonly group: number;
-  /** Null while the cluster is being upgraded, and has no register yet. */
-  readonly erased: ErasedPeople | null;
+  readonly erased: ErasedPeople;
   readonly eraseOffline: ServerCode['eraseOffline'];
   readonly uploadOf: (saved: Restorable) => Upload;
   /** Gets each outcome. `erased`: the whole conversation is an erased person's, and is skipped. */
@@ -71,10 +70,8 @@ export class PageRestore {
    */
   async #round(contexts: readonly SavedContext[]): Promise<SavedContext[]> {
     const { erased, report } = this.#options;
-    const attempts = await this.#prepare(contexts, (await erased?.in(contexts)) ?? new Map());
-    const withPeople = attempts.filter(
-      ({ restorable }) => erased && peopleIn(restorable).length > 0,
-    );
+    const attempts = await this.#prepare(contexts, await erased.in(contexts));
+    const withPeople = attempts.filter(({ restorable }) => peopleIn(restorable).length > 0);
     await this.#each(withPeople, ({ upload }) => upload.claim());
     const overtaken = await this.#overtaken(withPeople.filter(({ upload }) => upload.isOpen));
     await this.#each([...overtaken], ({ upload }) => upload.abandon());
@@ -96,9 +93,9 @@ export class PageRestore {
 
   /** The attempts that still have a person who is erased by now. */
   async #overtaken(attempts: readonly Attempt[]): Promise<Set<Attempt>> {
-    const found = await this.#options.erased?.in(attempts.map(({ original }) => original));
+    const found = await this.#options.erased.in(attempts.map(({ original }) => original));
     const isOvertaken = ({ original, restorable }: Attempt): boolean =>
-      peopleIn(restorable).some((person) => found?.get(original)?.has(person) === true);
+      peopleIn(restorable).some((person) => found.get(original)?.has(person) === true);
     return new Set(attempts.filter(isOvertaken));
   }
 

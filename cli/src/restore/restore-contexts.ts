@@ -2,8 +2,7 @@
 import { createHash, randomInt, randomUUID } from 'node:crypto';
 import type { Client } from '../../../sdk/src/index.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
-import { COMMAND_FORMAT, hasRule, isCold } from '../../../src/contexts/index.ts';
-import { quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
+import { isCold, quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
 import { describe } from '../commands/erase.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { Progress } from '../progress.ts';
@@ -47,8 +46,6 @@ interface RestoreOptions {
   readonly client: Client;
   readonly folder: Folder;
   readonly server: ServerCode;
-  /** The cluster's command format, if the node knows it yet. */
-  readonly commandFormat: number | undefined;
   readonly selection: Selection;
   /** The id to restore under, if exactly one conversation is selected. */
   readonly newId: string | undefined;
@@ -61,16 +58,15 @@ export class ContextsRestore {
   readonly #options: RestoreOptions;
   readonly #run = randomInt(2 ** 47);
   readonly #counts = { restored: 0, exists: 0, failed: 0, erased: 0, redacted: 0 };
-  readonly #erased: ErasedPeople | null;
+  readonly #erased: ErasedPeople;
   readonly #progress: Progress;
   #notedAt = -Infinity;
   #hasFailed = false;
 
   constructor(options: RestoreOptions) {
     this.#options = options;
-    const { client, server, selection, commandFormat = COMMAND_FORMAT } = options;
-    const hasRegister = hasRule(commandFormat, 'erasedPeople');
-    this.#erased = hasRegister ? new ErasedPeople(client, server, selection) : null;
+    const { client, server, selection } = options;
+    this.#erased = new ErasedPeople(client, server, selection);
     this.#progress = new Progress('Restoring', 2 * groupsOf(selection).length);
   }
 
@@ -83,7 +79,7 @@ export class ContextsRestore {
         this.#progress.add(1);
       }
       await this.#assertWanted();
-      await this.#erased?.begin();
+      await this.#erased.begin();
       await inTurns(groupsOf(selection), GROUPS_AT_ONCE, async (group) => {
         if (this.#hasFailed) return;
         for await (const page of savedContexts(folder, group, selection)) {
@@ -91,7 +87,7 @@ export class ContextsRestore {
         }
         this.#progress.add(1);
       });
-      await this.#erased?.forgetUndone(folder);
+      await this.#erased.forgetUndone(folder);
     } catch (error) {
       this.#hasFailed = true;
       throw error;
@@ -159,8 +155,7 @@ export class ContextsRestore {
     const name = saved.redacted ? randomUUID() : `${cluster} ${time} ${saved.context}`;
     const source = createHash('sha256').update(name).digest('base64url');
     const names = { id, tenant: selection.tenant || undefined, source, run: this.#run };
-    const { commandFormat = COMMAND_FORMAT } = this.#options;
-    const withMarks = id === saved.id && hasRule(commandFormat, 'restoredMarks');
+    const withMarks = id === saved.id;
     return new Upload(saved, { client, names, withMarks, onPurging: () => this.#noteWaiting(id) });
   }
 

@@ -347,7 +347,7 @@ const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 export const COMMAND_FORMAT = 13;
 export const COMMAND_FORMAT_MIN = 1;
 /** The command format of the previous release, at which a rolling upgrade begins. */
-export const SERVED_FORMAT_MIN = 11;
+export const SERVED_FORMAT_MIN = 12;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;
 const STAMP_AT = 2;
@@ -393,30 +393,9 @@ export function encodeCommand(command: Command, format: number): Uint8Array {
     writer.byte(0);
     ORIGIN.write(writer, command.origin);
   }
-  CODECS[index]?.write(writer, hasRule(format, 'storedSetters') ? command : withoutSetters(command));
+  CODECS[index]?.write(writer, command);
   if (hasRule(format, 'separateLives') && command.incarnation !== undefined) writer.uint(command.incarnation);
   return writer.done();
-}
-
-/** Replicas before CHOICE_FORMAT cannot decode `setBy`. Without it, the values of the settings decide. */
-function withoutSetters(command: Command): object {
-  const strip = (settings: object | null): object | null => settings && { ...settings, setBy: undefined };
-  switch (command.type) {
-    case 'put':
-      return { ...command, settings: strip(command.settings) };
-    case 'append':
-      return { ...command, create: strip(command.create) };
-    case 'draft_finish':
-      return { ...command, append: { ...command.append, create: strip(command.append.create) } };
-    case 'copy':
-      return { ...command, plan: command.plan && { ...command.plan, config: strip(command.plan.config) } };
-    case 'call_begin': {
-      const { create, turn } = command;
-      return { ...command, create: strip(create), turn: turn?.put ? { ...turn, put: { ...turn.put, settings: strip(turn.put.settings) } } : turn };
-    }
-    default:
-      return command;
-  }
 }
 
 /** The command in `bytes`, its texts being views of them; null for anything that is not exactly one command. */

@@ -27,7 +27,7 @@ export const DEFAULT_CONFIG: ContextConfig = {
 
 /**
  * The `limit` that nobody has set. It is so high that only the budget causes cuts, except in a
- * plain conversation: the clients of 0.5.0 recognise one by its limit.
+ * plain conversation, which keeps the limit that the API documents.
  */
 export function defaultLimit({ strategy, savings }: Policy, budgetSetter: Setter): number {
   const isPlain = budgetSetter === 'default' && strategy === DEFAULT_POLICY.strategy;

@@ -210,7 +210,7 @@ async function prepare({ parts, call }: RunningCall, planned: PlannedTurn) {
     if (mayBeStale && addsLabels(settings)) return null;
     const summaryUse = await summaryUseOf(call, planned, settings);
     const messages = withReason(planned.plan, summaryUse);
-    const displaced = (parts.store.putsBack && planned.plan.displaced) || [];
+    const displaced = planned.plan.displaced ?? [];
     const plan = { ...planned.plan, messages, displaced, copies: await copiesOf(call, planned) };
     return { settings, summaryUse, plan, payer: await admittedPayer(call, planned.info) };
   } catch (error) {

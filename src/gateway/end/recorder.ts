@@ -23,7 +23,6 @@ export class Recorder {
 
   constructor(running: RunningCall) {
     this.#running = running;
-    if (!running.parts.store.records.isAvailable) return;
     running.call.body.onSend = (members) => {
       this.#waiting = members;
       this.#start();
@@ -38,10 +37,9 @@ export class Recorder {
     this.#waiting = null;
   }
 
-  /** Undefined while the cluster stores no records. Never rejects. */
-  async recordOf(response: JsonObject): Promise<CallRecord | undefined> {
-    const { parts, call } = this.#running;
-    if (!parts.store.records.isAvailable) return undefined;
+  /** Never rejects. */
+  async recordOf(response: JsonObject): Promise<CallRecord> {
+    const { call } = this.#running;
     return { ...(await this.#record), api: call.protocol.api, idHash: idHashOf(response['id']) };
   }
 

@@ -90,7 +90,7 @@ export class AppScope {
     const hits = await this.lookUpWithChoices(keys);
     const { answers } = this.hasher;
     const { store } = this.#running.parts;
-    if (newestKnown(answers, hits) === answers[0] || !store.erasesFamilies) return hits;
+    if (newestKnown(answers, hits) === answers[0]) return hits;
     const imported = ImportedScope.of(this.#call.tenant, this.#call.owner);
     if (imported === null) return hits;
     const search = async () => {

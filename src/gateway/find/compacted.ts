@@ -29,7 +29,6 @@ export async function noteSummary(
   context: string,
   summary: JsonObject,
 ): Promise<void> {
-  if (!store.erasesFamilies) return;
   const note = async () => {
     const { metadata, retained, last_seq: seq } = await store.typed.info(context, 'linearizable');
     const mark = markOf(summary, tenantOf(context), { ...retained, ...metadata });

@@ -30,10 +30,8 @@ export interface Kin {
 
 export function familyOf({ conversation, info }: Omit<Found, 'log'>): Kin {
   const id = plainId(conversation.context);
-  const { [ROOT_FIELD]: named, [COPY_FIELD]: label = id } = info?.metadata ?? {};
-  // Nodes of 0.5.0 do not report a context's family, so read it from the metadata.
-  const root = info?.family === undefined && label === id ? named : info?.family?.root;
-  if (typeof root !== 'string') return { root: id, isTrusted: true };
+  const root = info?.family?.root;
+  if (root === undefined) return { root: id, isTrusted: true };
   const isTrusted = info?.metadata[COPY_FIELD] === id || info?.family?.ownerHash !== undefined;
   return { root, isTrusted };
 }

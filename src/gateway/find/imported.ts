@@ -97,7 +97,6 @@ export async function markImported(
   { context, fromSeq, client, isTrustedBy }: Import,
 ): Promise<void> {
   const { store, logger } = parts;
-  if (!store.erasesFamilies) return;
   const mark = async () => {
     const conversation = new StoredConversation(parts, context, client);
     const info = await conversation.info();

@@ -132,7 +132,7 @@ export class StoredConversation {
     return this.#records.sources(this.context, whole, this.#reading.freshness);
   }
 
-  /** The stored summaries and their sources. Null while the cluster's format cannot tell. */
+  /** The stored summaries and their sources. */
   summaries(query: SummariesQuery) {
     return this.#summaries.stored(this.context, query, this.#reading);
   }

@@ -41,7 +41,7 @@ import { withTranscripts } from './spoken-answers.ts';
 const MOVED_MAX = 32;
 
 export interface RoomRequest extends TurnRequest {
-  readonly people: ContextInfo['people'];
+  readonly people: ContextInfo['people'] | undefined;
   /** Outdated messages were taken out, so the model must not get the request as it was sent. */
   readonly isCorrected?: boolean;
 }

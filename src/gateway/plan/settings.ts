@@ -145,8 +145,6 @@ function givenBudgetOf(call: ModelCall, info: ContextInfo | null, sources: Sourc
   if (kept.setter === 'caller' || use === undefined) return kept;
   const tokens = use.entry.tokenBudget;
   if (tokens === undefined) return kept.setter === 'app' ? MODEL_BUDGET : kept;
-  // Without stored setters, the entry's budget would later pass for a caller's choice, so skip it.
-  if (info !== null && call.storesSetters !== true) return kept;
   return use.isCovered && call.cuts !== 'never' ? { tokens, setter: 'app' } : kept;
 }
 

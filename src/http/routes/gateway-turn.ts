@@ -81,7 +81,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     ...options,
     ...sent,
     ...ownerOf(request, sent),
-    ...(deps.apps.hasFile && { apps: deps.apps, storesSetters: deps.store.storesSetters }),
+    ...(deps.apps.hasFile && { apps: deps.apps }),
     destination,
     previous,
     mode: conversation === null && previous === null ? sentMode : 'new',

@@ -92,7 +92,7 @@ export class RequestPieces implements PieceSource {
       freshness: 'linearizable',
       client: CLIENT,
     });
-    if (stored?.goal === undefined) return null;
+    if (stored.goal === undefined) return null;
     const { shown, next, goal } = stored;
     const newest = next ?? shown;
     const base = this.#longestValid([this.#progress.unfinished, next, shown]);

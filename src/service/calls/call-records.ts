@@ -1,6 +1,6 @@
 /** Reads and imports the records of calls. All methods throw ApiError. */
 import { decoded } from '../../base/codec.ts';
-import { ApiError, nullOn } from '../../base/errors.ts';
+import { nullOn } from '../../base/errors.ts';
 import { parseExact } from '../../base/exact-json.ts';
 import type { JsonObject } from '../../base/json.ts';
 import type { Command, CommandOf, Reply } from '../../contexts/index.ts';
@@ -10,7 +10,6 @@ import { RECORD_SOURCES, type Reads, type RecordSources } from '../../reads/inde
 interface Options {
   readonly reads: Reads;
   readonly propose: (command: Command) => Promise<Reply>;
-  readonly isAvailable: () => boolean;
 }
 
 export class CallRecords {
@@ -20,19 +19,8 @@ export class CallRecords {
     this.#options = options;
   }
 
-  /** False while the cluster has nodes of 0.5.0. */
-  get isAvailable(): boolean {
-    return this.#options.isAvailable();
-  }
-
-  assertAvailable(): void {
-    if (this.isAvailable) return;
-    throw new ApiError('raft_unavailable', 'Calls have records once all nodes are upgraded.');
-  }
-
   /** The seq of the last message of the answer with this id; 0 if there is none. */
   async answerSeq(context: string, id: string): Promise<number> {
-    if (!this.isAvailable) return 0;
     const { body } = await this.#options.reads.read(
       context,
       { verb: 'answer', id },
@@ -47,7 +35,6 @@ export class CallRecords {
     id: string,
     freshness: Freshness,
   ): Promise<JsonObject | undefined> {
-    if (!this.isAvailable) return undefined;
     const reading = this.#options.reads.read(context, { verb: 'call', id }, freshness);
     const answer = await reading.catch(nullOn('not_found'));
     return answer ? parseExact<{ request?: JsonObject }>(String(answer.body)).request : undefined;

@@ -117,7 +117,7 @@ interface TakeBack {
   /** The seqs of the question, both included. A regeneration has none: `toSeq` is then smaller. */
   readonly fromSeq: number;
   readonly toSeq: number;
-  /** The messages to put back. Set only if the cluster can (`ContextService.putsBack`). */
+  /** The messages to put back. */
   readonly displaced?: readonly Displaced[];
 }
 

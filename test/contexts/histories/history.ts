@@ -86,7 +86,7 @@ export class History {
     const tenant = dice.pick(['', '', 'acme']);
     this.#contexts = ['c', ...IDS.slice(0, 2)].map((id) => released.storedId(tenant, id));
     this.#replicas = new Replicas(dice, this.#contexts);
-    this.#format = dice.pick([dice.between(1, LAST_FORMAT), dice.between(7, 10), LAST_FORMAT]);
+    this.#format = dice.pick([dice.between(1, LAST_FORMAT), dice.between(7, 11), LAST_FORMAT]);
     this.#rise = dice.pick([0, 0.01, 0.03]);
     this.#olderShare = dice.pick([0, 0.05, 0.05, 0.4]);
     this.#liking = new Map(TYPES.map((type) => [type, dice.pick([0.2, 1, 1, 3])]));

@@ -1,9 +1,9 @@
-/** The state machine of the last release with command format 11, from the git history. */
+/** The state machine of the previous release, from the git history. */
 import type * as Contexts from '../../../src/contexts/index.ts';
 import type * as Replication from '../../../src/replication/machine.ts';
 import { checkOutRelease, RELEASES } from '../../support/released.ts';
 
-export const LAST_FORMAT = 11;
+export const LAST_FORMAT = 12;
 export const RELEASE = RELEASES[LAST_FORMAT];
 
 const folder = checkOutRelease(['src', 'raft', 'archiver'], RELEASE);

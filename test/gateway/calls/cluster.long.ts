@@ -47,8 +47,7 @@ const env = {
 const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
 first.start(env);
 second.start(env);
-// That release's package for traces is not installed.
-third.start({ ...env, OTEL_SDK_DISABLED: 'true' }, releasedServer(PREVIOUS_RELEASE));
+third.start(env, releasedServer(PREVIOUS_RELEASE));
 await cluster.ready();
 
 const as =

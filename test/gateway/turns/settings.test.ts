@@ -17,9 +17,7 @@ const FIT = { model: 'm', size: 6000, learnt_at: null, budget: 4999, is_budget_s
 const SETTINGS = ['fit', 'model', 'policy', 'tokenBudget', 'triggerRatio'];
 const PINNED = { pin_first_messages: true };
 
-interface Request extends Partial<
-  Pick<ModelCall, 'settings' | 'rights' | 'apps' | 'storesSetters'>
-> {
+interface Request extends Partial<Pick<ModelCall, 'settings' | 'rights' | 'apps'>> {
   readonly fields?: object;
 }
 
@@ -43,6 +41,7 @@ function settingsOf(stored: Partial<ContextInfo> | null, { fields, ...more }: Re
     token_budget: 1000,
     fixed_tokens: 0,
     metadata: {},
+    people: { hasAuthors: false, merges: [], hadUser: false, asker: '' },
   };
   const info = stored && { ...plain, policy: { strategy: 'last_n' as const }, ...stored };
   return settingsFor(turn as unknown as ModelCall, info && withStored(info), SIZES);
@@ -168,17 +167,13 @@ test('a request passes as it came only under a policy that shows messages as the
   );
 });
 
-test("an existing context takes the entry's budget only once setters are stored", async () => {
+test("an existing context and a new one take the entry's budget", async () => {
   const entries = parseApps({ '*': { scope: 'all', token_budget: 3000 } }, assert.fail);
   const apps = { of: () => entries.get('*') ?? assert.fail() };
   const stored = { token_budget: 4999, model_fit: FIT };
-  const budgets = await Promise.all([
-    settingsOf(stored, { apps, storesSetters: false }),
-    settingsOf(stored, { apps, storesSetters: true }),
-    settingsOf(null, { apps, storesSetters: false }),
-  ]);
+  const budgets = await Promise.all([settingsOf(stored, { apps }), settingsOf(null, { apps })]);
   assert.deepEqual(
     budgets.map(({ budget }) => budget),
-    [4999, 3000, 3000],
+    [3000, 3000],
   );
 });

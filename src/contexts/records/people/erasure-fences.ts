@@ -29,7 +29,7 @@ const KEPT_MS = 86_400_000;
  */
 const BUCKETS = 256;
 
-/** A fence that is not final refuses nothing. Only leaders of 0.5.0 need one, before the final one. */
+/** A fence that is not final refuses nothing. Only older logs and rows have one. */
 const FENCE = record({ hashes: list(UINT), atMs: UINT, isFinal: BOOL });
 export interface Fence extends ValueOf<typeof FENCE> {}
 const FENCES = row(list(FENCE));

@@ -67,7 +67,6 @@ export function mountRecordRoutes(api: Api, deps: ApiRouteDeps): void {
   const admit = (grant: Grant): void => {
     if (!mayReadRecords(grant))
       throw forbidden(grant, 'is no key, and only keys reach the records of calls');
-    store.records.assertAvailable();
   };
 
   const getCall = operation({
