@@ -3,6 +3,7 @@ import type { OutgoingHttpHeaders } from 'node:http';
 import type { ApiError } from '../base/errors.ts';
 import type { JsonObject } from '../base/json.ts';
 import { CallMeter, SHRINK, type Refusal, type UpstreamAnswer } from '../models/index.ts';
+import { redactedEvent } from '../requests/index.ts';
 import { TURN_PREFIX } from '../service/index.ts';
 import type { ModelCall } from './call.ts';
 import { receiptOf } from './end/receipt.ts';
@@ -145,7 +146,7 @@ export class Exchange {
       signal: this.#abort.signal,
       pacer: this.#parts.pacer,
       onChunk: (json) => {
-        if (!meter.isAside) this.#stored.show(protocol.forReaders?.(json) ?? json);
+        if (!meter.isAside) this.#stored.show(redactedEvent(protocol.forReaders?.(json) ?? json));
       },
     });
   }

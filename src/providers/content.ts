@@ -79,7 +79,7 @@ export function isOpaque({ kind, value }: StoredPart): boolean {
       return value['content'] === null || (value['content'] === undefined && typeof value['encrypted_content'] === 'string');
     case 'compaction_trigger':
     case 'configuration_update':
-      return hasOnly('id', 'reasoning', 'text') && typeof value['text'] !== 'string';
+      return hasOnly('id', 'reasoning', 'text', 'tools') && typeof value['text'] !== 'string';
     case 'custom':
       return stringOf(value, 'kind').includes('.') && hasOnly('kind', 'providerOptions', 'providerMetadata');
     default:

@@ -2,19 +2,23 @@
  * Replaces the credentials that a request has for other servers, such as those of MCP. It reads the
  * JSON once, builds no tree, and leaves all other bytes as they are.
  */
-import { afterSpace, parseOr, SIGNS, stringEnd, valueEnd } from '../base/json.ts';
+import { parseExact } from '../base/exact-json.ts';
+import { afterSpace, parseOr, SIGNS, stringEnd, valueEnd, type JsonObject } from '../base/json.ts';
+import type { WireMessage } from '../ingest/index.ts';
+import { REDACTED, REDACTED_JSON } from '../providers/index.ts';
 import { mentionsCredential, namesCredential, signsUrl, wordsOf } from './credential-names.ts';
 
 const { CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE } = SIGNS;
-const REDACTED = '[redacted]';
-const REDACTED_JSON = JSON.stringify(REDACTED);
 
-/** The part of a request that a JSON text is. In a `message`, only the tools are redacted. */
-export type RequestPart = 'parameters' | 'tools' | 'labels' | 'message';
+/**
+ * The part of a call that a JSON text is. In a `message`, only the tools are redacted, and in a
+ * `response` also the metadata that it repeats.
+ */
+export type CallPart = 'parameters' | 'tools' | 'labels' | 'message' | 'response';
 
 /** The treatment of a value. A list passes its rule to its elements. */
 type Rule =
-  | RequestPart
+  | CallPart
   | 'kept'
   /** Tools in a message. Their schemas return to the model from the log, so they stay whole. */
   | 'messageTools'
@@ -24,6 +28,8 @@ type Rule =
   | 'allSecret'
   /** A tool server's URL. Its path can be a credential too. */
   | 'origin'
+  /** As `origin`, with a member that tells a later prompt that the URL is incomplete. */
+  | 'markedOrigin'
   | 'url';
 
 /** Quick filter: a name that does not match changes no rule, and is not split into words. */
@@ -34,10 +40,13 @@ const NAME_CHARS_MAX = 256;
 const DESCRIPTIVE = /^(?:type|name|domain)$/;
 /** Keywords of JSON Schema whose members are named by the program, such as a property `password`. */
 const SCHEMA = /^(?:properties|patternProperties|\$defs|definitions)$/;
-const OF_FUNCTION = /^(?:parameters|(?:in|out)put_schema|input_examples|annotations)$/;
+const OF_FUNCTION =
+  /^(?:parameters|(?:in|out)put_?schema|input_examples|annotations|configs|_meta)$/i;
 /** The members of a message or of a stream's event that lead to tools. */
-const AROUND_TOOLS = /^(?:content|content_block|tool_changes|item|output|response|message)$/;
-const TOOLS_IN_MESSAGE = /^(?:tools?|mcp_servers)$/;
+const AROUND_TOOLS = /^(?:content|content_block|tool_changes|item|output|choices|delta|message)$/;
+const TOOLS_IN_MESSAGE = /^(?:tools?|tool_choice|mcp_servers)$/;
+/** Quick filter for messages and responses: one of those members, or an escaped letter. */
+const MAY_HAVE_TOOLS = /"(?:tools?|tool_choice|mcp_servers|metadata)"|\\u00[5-7]/;
 const OF_TOOLS = /\b(?:tool|mcp|server|connector|plugin|integration)s?\b/;
 const URL_NAME = /\b(?:urls?|uris?|endpoints?|api base)$/;
 const FILE_NAME = /\b(?:image|file|audio|video)\b/;
@@ -46,9 +55,10 @@ const QUERY_PARAMETER = /([?&][^=?&#]*=)[^&#]+/g;
 const PIECES_MAX = 4096;
 
 /** `json` must be valid. Returns the same buffer if it has no credential. */
-export function withoutCredentials(json: Buffer, part: RequestPart): Buffer {
+export function withoutCredentials(json: Buffer, part: CallPart): Buffer {
   // One character for each byte, so that UTF-8 passes unchanged.
   const text = json.toString('latin1');
+  if ((part === 'message' || part === 'response') && !MAY_HAVE_TOOLS.test(text)) return json;
   const edited = new EditedText(text);
   const around: Rule[] = [];
   let rule: Rule = part;
@@ -76,6 +86,24 @@ export function withoutCredentials(json: Buffer, part: RequestPart): Buffer {
   return edited.bytes() ?? json;
 }
 
+/** The value of a message, as the log stores and compares it. */
+export function redactedMessage({ value, json }: Pick<WireMessage, 'value' | 'json'>): JsonObject {
+  const redacted = withoutCredentials(json, 'message');
+  return redacted === json ? value : parseExact(redacted.toString());
+}
+
+export function redactedResponse(response: JsonObject): JsonObject {
+  const json = JSON.stringify(response);
+  const redacted = redactedEvent(json);
+  return redacted === json ? response : parseExact(redacted);
+}
+
+/** The JSON of a stream's event, for the readers of its draft. */
+export function redactedEvent(json: string): string {
+  if (!MAY_HAVE_TOOLS.test(json)) return json;
+  return withoutCredentials(Buffer.from(json), 'response').toString();
+}
+
 function opens(sign: number): boolean {
   return sign === OPEN_OBJECT || sign === OPEN_ARRAY;
 }
@@ -94,8 +122,10 @@ function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
     case 'secret':
       return isPlain && DESCRIPTIVE.test(name) ? 'kept' : outer;
     case 'message':
-      if (TOOLS_IN_MESSAGE.test(name)) return 'messageTools';
-      return AROUND_TOOLS.test(name) ? outer : 'kept';
+      return messageRule(name);
+    case 'response':
+      if (name === 'metadata') return 'labels';
+      return name === 'response' ? outer : messageRule(name);
     case 'messageTools':
       return OF_FUNCTION.test(name) ? 'kept' : settingRule(name, outer, isPlain);
     case 'labels':
@@ -105,8 +135,14 @@ function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
       return name === 'metadata' ? 'labels' : settingRule(name, 'parameters', isPlain);
     case 'tools':
     case 'origin':
+    case 'markedOrigin':
       return settingRule(name, 'tools', isPlain);
   }
+}
+
+function messageRule(name: string): Rule {
+  if (TOOLS_IN_MESSAGE.test(name)) return 'messageTools';
+  return AROUND_TOOLS.test(name) ? 'message' : 'kept';
 }
 
 function labelRule(words: string): Rule {
@@ -123,8 +159,9 @@ function settingRule(name: string, outer: Rule, isPlain: boolean): Rule {
   if (mentionsCredential(words)) return 'secret';
   const isInTools = outer === 'tools' || outer === 'messageTools';
   const isOfTool = isInTools || OF_TOOLS.test(words);
-  if (URL_NAME.test(words)) return isOfTool && !FILE_NAME.test(words) ? 'origin' : 'url';
-  return isOfTool && !isInTools ? 'tools' : outer;
+  if (!URL_NAME.test(words)) return isOfTool && !isInTools ? 'tools' : outer;
+  if (!isOfTool || FILE_NAME.test(words)) return 'url';
+  return outer === 'messageTools' && isPlain ? 'markedOrigin' : 'origin';
 }
 
 /** Maps the JSON of a plain value to the JSON that is stored. */
@@ -137,21 +174,23 @@ const REPLACEMENTS: Partial<Record<Rule, Replacement>> = {
   secret: hidden,
   allSecret: hidden,
   origin: ofUrl(originOf),
+  markedOrigin: ofUrl(originOf, `,"rest_of_url":${REDACTED_JSON}`),
   url: ofUrl(publicUrl),
 };
 
-function ofUrl(change: (url: string) => string): Replacement {
+/** `mark`: the JSON that follows a changed URL. */
+function ofUrl(change: (url: string) => string, mark = ''): Replacement {
   return (json) => {
     const url = parseOr(Buffer.from(json, 'latin1').toString(), null);
     if (typeof url !== 'string') return json;
     const changed = change(url);
-    return changed === url ? json : Buffer.from(JSON.stringify(changed)).toString('latin1');
+    return changed === url ? json : Buffer.from(JSON.stringify(changed) + mark).toString('latin1');
   };
 }
 
 function originOf(url: string): string {
   const origin = URL.parse(url)?.origin ?? 'null';
-  if (origin !== 'null') return origin;
+  if (origin !== 'null') return url === `${origin}/` ? url : origin;
   return url === '' ? url : REDACTED;
 }
 

@@ -7,7 +7,7 @@ import type { CallRecord, Copy, RequestOutline, RequestRow } from '../contexts/i
 import type { SourcesQuery } from '../queries/index.ts';
 import type { RecordSources } from '../reads/index.ts';
 import type { Comparison } from './comparison.ts';
-import { withoutCredentials, type RequestPart } from './credentials.ts';
+import { withoutCredentials, type CallPart } from './credentials.ts';
 import { Matcher } from './matcher.ts';
 
 /** If a row has more literal bytes than this, more sources are read and it is encoded again. */
@@ -19,7 +19,7 @@ const TEXT_KEYS_MAX = 8;
  */
 const SPARE_MESSAGES = 4;
 const COMMON = { source: Source.common, bytes: COMMON_TEXT };
-const SETTINGS: Readonly<Record<number, RequestPart>> = {
+const SETTINGS: Readonly<Record<number, CallPart>> = {
   [Slot.labels]: 'labels',
   [Slot.parameters]: 'parameters',
   [Slot.tools]: 'tools',

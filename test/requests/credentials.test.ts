@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Slot } from '../../src/contexts/index.ts';
+import { redactedEvent } from '../../src/requests/credentials.ts';
 import { storedForm } from '../../src/requests/encode.ts';
 
 const storedText = (json: string, slot: number) => storedForm(Buffer.from(json), slot).toString();
@@ -78,6 +79,17 @@ test('in a message, only the tools lose their credentials', () => {
   const input = { password: 'abc', tools: [{ url: 'https://a.example/saw' }] };
   const answer = { role: 'assistant', content: [{ type: 'tool_use', input }] };
   assert.deepEqual(stored(answer, Slot.messages), answer);
+});
+
+test("a stream's events lose the credentials that they repeat", () => {
+  const events = (authorization: string) => {
+    const item = { type: 'tool_search_output', tools: [{ type: 'mcp', authorization }] };
+    const response = { output: [item], metadata: { env: 'production', api_key: authorization } };
+    return [{ item }, { response }, { delta: '{"tools":{"token":"a"}}' }].map((each) =>
+      JSON.stringify(each),
+    );
+  };
+  assert.deepEqual(events('s3cr3t').map(redactedEvent), events('[redacted]'));
 });
 
 test('a name counts by its whole words', () => {

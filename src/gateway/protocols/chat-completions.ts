@@ -11,8 +11,10 @@ import {
 import { chatMessageOf, chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
 import { endingOf } from '../../models/index.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
+import { redactedResponse } from '../../requests/index.ts';
 import { ChatAccumulator } from './chat-stream-accumulator.ts';
 import { withKnownCalls } from './messages-cuts.ts';
+import { withNamedServers } from './named-servers.ts';
 import { openai } from './openai.ts';
 import type { Protocol } from './protocol.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
@@ -37,7 +39,8 @@ export const chatCompletions: Protocol = {
     return { stream_options: { ...(isObject(options) && options), include_usage: true } };
   },
   withWindow(request, window) {
-    return { fields: {}, messages: windowMessages(window, request, messageOf) };
+    const shown = windowMessages(window, request, messageOf);
+    return { fields: {}, messages: withNamedServers(shown, request) };
   },
   // Some programs send Anthropic's tool blocks in this API, so a cut can orphan their results.
   validCut: ({ kept }) => withKnownCalls(kept),
@@ -46,7 +49,8 @@ export const chatCompletions: Protocol = {
     const choiceCount = Math.max(1, numberFrom(request['n']) || 1);
     return new ChatAccumulator({ showsUsage: asksForUsage(request), choiceCount });
   },
-  answerOf({ choices, ...head }) {
+  answerOf(response) {
+    const { choices, ...head } = redactedResponse(response);
     const answers = listIn(choices).map(asObject).flatMap(storedChoice);
     const first = answers.find(({ message }) => message.parts.length > 0) ?? answers[0];
     if (first === undefined) return null;

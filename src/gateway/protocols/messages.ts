@@ -6,6 +6,7 @@ import { asObject, isObject, parseOr, stringFrom, type JsonObject } from '../../
 import { isAttribution } from '../../messages/preambles.ts';
 import { endingOf, type Ending } from '../../models/index.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
+import { redactedResponse } from '../../requests/index.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { withoutBreakpoints } from './cache-breakpoints.ts';
 import {
@@ -18,6 +19,7 @@ import {
   withFreshThinking,
 } from './messages-cuts.ts';
 import { eventOf, eventsOf, MessageAccumulator } from './messages-stream-accumulator.ts';
+import { withNamedServers } from './named-servers.ts';
 import { openai } from './openai.ts';
 import type { Protocol, Window } from './protocol.ts';
 import { windowMessages } from './window-messages.ts';
@@ -74,7 +76,7 @@ export const messages: Protocol = {
     const fields = system === null ? {} : { system };
     const changed = { fields: { ...request.fields, ...fields }, messages: request.messages };
     const shown = windowMessages(validWindow(window, request), changed, messageOf);
-    const placed = withNotesPlaced(shown);
+    const placed = withNotesPlaced(withNamedServers(shown, request));
     const isDue = window.fields.cache_due === true;
     return { fields, messages: isDue ? withEndBreakpoint(placed, request) : placed };
   },
@@ -98,7 +100,8 @@ export const messages: Protocol = {
     return eventOf({ type: 'error', error: { type, message, details: { error_code: code } } });
   },
 
-  answerOf({ content, ...head }) {
+  answerOf(response) {
+    const { content, ...head } = redactedResponse(response);
     if (openai.stopErrorOf(head) !== null && !messages.hasOutput({ content })) return null;
     const ending = endingOf(head['stop_reason']);
     if (!Array.isArray(content) || ending === 'discarded') return null;

@@ -18,7 +18,9 @@ import {
   type ItemMessage,
 } from '../../providers/index.ts';
 import { endingOf } from '../../models/index.ts';
+import { redactedMessage, redactedResponse } from '../../requests/index.ts';
 import { isAbridged } from '../plan/item-references.ts';
+import { withNamedServers } from './named-servers.ts';
 import { openai, stopReasonOf } from './openai.ts';
 import type { Protocol, RequestState } from './protocol.ts';
 import { ResponseAccumulator, withOwn } from './responses-stream-accumulator.ts';
@@ -48,7 +50,8 @@ export const responses: Protocol = {
     if (typeof input !== 'string')
       throw invalid('input', 'input must be a string or a list of items.');
     const read = itemReader({ isAnswer: undefined });
-    return lazyMap(messages, ({ value }, i) => {
+    return lazyMap(messages, (message, i) => {
+      const value = redactedMessage(message);
       if (value['type'] ?? value['role'] ?? value['id']) return read(value, i);
       throw invalid(`input[${i}]`, `input[${i}] must have a role and content, or another type.`);
     });
@@ -65,7 +68,8 @@ export const responses: Protocol = {
     // A request may refer to an item by its id alone. The upstream stores no items, so use only the
     // window's messages then, which have the full content.
     const sent = items.some(({ value }) => isAbridged(value)) ? [] : items;
-    const messages = windowMessages(window, { fields, messages: sent }, messageOf);
+    const shown = windowMessages(window, { fields, messages: sent }, messageOf);
+    const messages = withNamedServers(shown, { fields, messages: items });
     const stored = window.fields.instructions;
     if (!stored) return { fields: {}, messages };
     const both = [fields['instructions'], stored].filter((text) => typeof text === 'string');
@@ -91,13 +95,14 @@ export const responses: Protocol = {
     return openai.errorOf(chunk);
   },
   withOwn,
-  answerOf({ output, ...head }) {
+  answerOf(response) {
+    const { output, ...head } = redactedResponse(withoutRepeated(response));
     if (!Array.isArray(output) || endingOf(stopReasonOf(head)) === 'discarded') return null;
     const messages = output
       .filter(isObject)
       .map(itemReader({ isAnswer: true }))
       .map(withSpelling);
-    return { messages, head: { ...withoutRepeated(head), output: [] } };
+    return { messages, head: { ...head, output: [] } };
   },
   repeated: Object.keys(REPEATED),
   forReaders(json) {

@@ -13,6 +13,7 @@ import {
   type ItemMessage,
   type SpeltMessage,
 } from '../../providers/index.ts';
+import { redactedMessage } from '../../requests/index.ts';
 
 /**
  * A message of a request. Most of them are stored already, so the spelling is computed from `spelt`
@@ -36,7 +37,7 @@ export function messagesWithRoles(
     throw invalid('messages', 'messages must be a list with at least one message.');
   return lazyMap([...prompt, ...messages], (message, index) => {
     if ('parts' in message) return message;
-    if (typeof message.value['role'] === 'string') return read(message.value);
+    if (typeof message.value['role'] === 'string') return read(redactedMessage(message));
     const i = index - prompt.length;
     throw invalid(`messages[${i}]`, `messages[${i}] must be an object with a role.`);
   });

@@ -7,6 +7,7 @@
 import type { JsonObject } from '../../base/json.ts';
 import type { MessageList, RequestParts, WireMessage } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import { redactedMessage } from '../../requests/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem } from '../plan/log-changes.ts';
 import { withValidBreakpoints } from './cache-breakpoints.ts';
@@ -103,18 +104,19 @@ class Respelling {
   }
 
   #shownAt(index: number): ItemMessage {
-    return this.#read(this.#shown[index]?.value ?? {});
+    return this.#read(this.#shown[index]);
   }
 
   #sentAt(index: number): ItemMessage {
-    return this.#read(this.#sent[index]?.value ?? {});
+    return this.#read(this.#sent[index]);
   }
 
   /**
    * Parses a message, and attaches its original form. `keyOf` needs that, because the settings in a
    * system message, such as the effort, are not among its parts.
    */
-  #read(message: JsonObject) {
+  #read(wire: WireMessage | undefined) {
+    const message = wire === undefined ? {} : redactedMessage(wire);
     return { ...this.#messageOf(message), spelt: { message } };
   }
 }

@@ -6,11 +6,12 @@ import { hash, randomUUID } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { parseExact } from '../../base/exact-json.ts';
 import { plainId, quotedId, storedId } from '../../contexts/index.ts';
-import { type JsonObject } from '../../base/json.ts';
+import { isObject, type JsonObject } from '../../base/json.ts';
 import { ID_BYTES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { EVERY_APP, parseFields, parsePut, type MessageName, withEntry, type PutSettings } from '../../ingest/index.ts';
+import { EVERY_APP, parseFields, parsePut, type MessageName, WireMessage, withEntry, type PutSettings } from '../../ingest/index.ts';
 import { asListed, itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
+import { redactedMessage } from '../../requests/index.ts';
 import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import { RIGHTS } from '../../base/rights.ts';
@@ -275,7 +276,8 @@ function send({ store, sender }: ApiRouteDeps, reply: FastifyReply, id: string, 
 
 /** Repeated calls with a key must have the same ids. Throws ApiError invalid_request. */
 function messagesOf(items: readonly unknown[], key: string | null): ItemMessage[] {
-  return items.map((item, i) => {
+  return items.map((sent, i) => {
+    const item = isObject(sent) ? redactedMessage(WireMessage.of(sent)) : sent;
     const given = messageOfItem(item);
     // A position that was copied from another conversation would name another item here.
     const message = POSITION.test(given?.id ?? '') ? messageOfItem({ ...(item as JsonObject), id: null }) : given;

@@ -39,6 +39,7 @@ import { sentItems } from '../omissions.ts';
 import { responsesSpeller } from '../spelling/responses-speller.ts';
 import { metadataOf, speakerOf } from '../stored-parts.ts';
 import type { MessagePart } from '../stored-parts.ts';
+import { withUsableTools } from '../tool-servers.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
 import { hasNewType, newBlocksIn } from './own-blocks.ts';
 import { inputContent, isInputBlock, isReadable } from './responses-blocks.ts';
@@ -66,7 +67,7 @@ const ADDED: ReadonlySet<string> = new Set([
 
 export const openaiResponses: ProviderFormat = {
   members: { system: 'instructions', messages: 'input' },
-  render: (turns, sent) => {
+  render: (turns, sent, { keepsSpelling }) => {
     // Only the system text that opens the window becomes `instructions`: later text would change the prefix.
     const start = sent.has('item')
       ? 0
@@ -75,7 +76,9 @@ export const openaiResponses: ProviderFormat = {
       turn.role === 'system' ? turn.texts : [],
     );
     if (start !== -1) sent.set('item');
-    const messages = start === -1 ? [] : turns.slice(start).flatMap((turn) => inputOf(turn, sent));
+    const items = start === -1 ? [] : turns.slice(start).flatMap((turn) => inputOf(turn, sent));
+    // The gateway's request may have the credentials that the log lacks.
+    const messages = keepsSpelling ? items : items.flatMap((item) => withUsableTools(item) ?? []);
     return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
   },
   speller: responsesSpeller,
