@@ -35,8 +35,8 @@ auth:
     # Key set of the issuer: its URL, or the name of a Secret with the key jwks.json.
     jwksUrl: ""
     jwksSecret: ""
-    # Comma-separated values, one of which the claims iss and aud must have. Empty: any. A key set needs an audience,
-    # or "*".
+    # Comma-separated values, one of which the claims iss and aud must have. An empty issuer is any.
+    # The audience is required, and "*" is any.
     issuer: ""
     audience: ""
     # What every JWT may do, with claims in braces, such as "{sub}/*", "{org_id}" and "read,write".

@@ -81,7 +81,7 @@ FASTPACA_EMBEDDING_PASSAGE_PREFIX: {{ . | quote }}
 {{- $config := .Values.config | default dict }}
 {{- if and $jwt.jwksUrl $jwt.jwksSecret }}{{ fail "give auth.jwt.jwksUrl or auth.jwt.jwksSecret, not both" }}{{ end }}
 {{- if and (or $jwt.issuer $jwt.audience $jwt.contexts $jwt.tenant $jwt.rights) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.contexts, tenant, rights, issuer and audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
-{{- if and (or $jwt.jwksUrl $jwt.jwksSecret) (not (or $jwt.audience $config.FASTPACA_JWT_AUDIENCE .Values.configSecrets)) }}{{ fail "set auth.jwt.audience to the claim aud of your tokens, or to \"*\" to accept those of other applications too" }}{{ end }}
+{{- if and (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret) (not (or $jwt.audience $config.FASTPACA_JWT_AUDIENCE .Values.configSecrets)) }}{{ fail "set auth.jwt.audience to the claim aud of your tokens, or to \"*\" to accept those of other applications too" }}{{ end }}
 {{- if and $jwt.existingSecret (hasKey $config "FASTPACA_JWT_SECRET") }}{{ fail "give auth.jwt.existingSecret or config.FASTPACA_JWT_SECRET, not both" }}{{ end }}
 {{- /* Secrets of configSecrets may have a URL, or keys. */}}
 {{- range $name := list "upstream" "anthropic" "embedding" }}

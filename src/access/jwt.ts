@@ -56,11 +56,6 @@ export function jwtWarnings(jwt: Config['jwt']): string[] {
   if (jwt === null) return [];
   const { secrets, issuers, audiences, contexts, tenant, rights } = jwt;
   const warnings = [];
-  if (audiences === null) {
-    warnings.push(
-      'FASTPACA_JWT_AUDIENCE is not set: every token that the secret signs is accepted',
-    );
-  }
   if (contexts === null && tenant === null) {
     const refused = 'a JWT without the claim contexts or tenant is refused';
     warnings.push(`FASTPACA_JWT_CONTEXTS is not set: ${refused}`);

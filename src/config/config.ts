@@ -73,7 +73,7 @@ export const VARIABLES = {
   FASTPACA_JWT_SECRET: { defaultText: '', meaning: 'Comma-separated secrets, 16 characters or more each, that verify JWTs with HMAC.', isSecret: true, refuseEmpty: true },
   FASTPACA_JWT_JWKS: { defaultText: '', meaning: 'File or URL of the JSON Web Key Set that verifies JWTs with RSA, EC or Ed25519.', refuseEmpty: true },
   FASTPACA_JWT_ISSUER: { defaultText: '', meaning: 'Comma-separated accepted values of the claim iss of a JWT. Unset: any.' },
-  FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Comma-separated accepted values of the claim aud of a JWT. If it has no aud, client_id or azp is checked. * is any. Required with FASTPACA_JWT_JWKS.' },
+  FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Comma-separated accepted values of the claim aud of a JWT. If it has no aud, client_id or azp is checked. * is any. Required for JWTs.' },
   FASTPACA_JWT_CONTEXTS: { defaultText: '', meaning: 'Comma-separated contexts of every JWT, with claims in braces: {sub}/* gives each user their own, * gives all. Unset: its claim contexts, which a JWT without a tenant must have.', refuseEmpty: true },
   FASTPACA_JWT_TENANT: { defaultText: '', meaning: 'Tenant of every JWT: a name, or a claim such as {org_id}. Unset: its claim tenant.', refuseEmpty: true },
   FASTPACA_JWT_USER: { defaultText: '', meaning: "Claim that gives a person's user_id, such as {email}. Unset: {sub}.", refuseEmpty: true },
@@ -290,9 +290,10 @@ function jwtConfig(from: Reader) {
   }
   if (secrets.length > 0 || jwks !== null) {
     from.refuseEmpty('FASTPACA_JWT_AUDIENCE');
-    if (jwks !== null && audiences === null) {
-      const message = "FASTPACA_JWT_AUDIENCE must be set where FASTPACA_JWT_JWKS is, or tokens for other applications would pass. Set it to the claim aud of your tokens, or accept all with FASTPACA_JWT_AUDIENCE='*'.";
-      throw new ConfigError('FASTPACA_JWT_AUDIENCE', message, 'FASTPACA_JWT_JWKS');
+    if (audiences === null) {
+      const verifier = jwks === null ? 'FASTPACA_JWT_SECRET' : 'FASTPACA_JWT_JWKS';
+      const message = `FASTPACA_JWT_AUDIENCE must be set where ${verifier} is, or tokens for other purposes would pass. Set it to the claim aud of your tokens, or accept all with FASTPACA_JWT_AUDIENCE='*'.`;
+      throw new ConfigError('FASTPACA_JWT_AUDIENCE', message, verifier);
     }
     return Object.freeze({ secrets, jwks, issuers, audiences, ...mapping });
   }

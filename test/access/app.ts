@@ -19,6 +19,7 @@ export function saved(content: string | Uint8Array): string {
 export const GUARDED = {
   FASTPACA_API_KEY: OPERATOR,
   FASTPACA_JWT_SECRET: SECRET,
+  FASTPACA_JWT_AUDIENCE: '*',
   FASTPACA_JWT_CONTEXTS: '*',
   FASTPACA_KEYS_FILE: saved(
     keysJson({

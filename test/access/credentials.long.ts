@@ -126,7 +126,7 @@ test('a token outlives a rotation of its key and of the cluster secret, and not 
 });
 
 test('the contexts of a caller bound each kind of call', async (t) => {
-  const { status, ask, store } = await openApp(t, { FASTPACA_JWT_SECRET: SECRET });
+  const { status, ask, store } = await openApp(t, { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' });
   const holding = (...contexts: string[]) => jwt({ contexts, scope: 'read write admin' });
   for (const [contexts, line, expected] of [
     [['u-1'], 'GET /contexts/u-1', 200],
@@ -232,7 +232,7 @@ test('a new key in a file is accepted at once, also without a kid', async (t) =>
 });
 
 test('a refusal says whether the token is invalid, or lacks a right', async (t) => {
-  const { ask } = await openApp(t, { FASTPACA_JWT_SECRET: SECRET });
+  const { ask } = await openApp(t, { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' });
   const challenge = async (credential: string | null) =>
     (await ask(credential, 'GET /contexts/c')).headers['www-authenticate'];
   assert.equal(await challenge(null), 'Bearer');

@@ -5,7 +5,7 @@ import { storedId } from '../../src/contexts/index.ts';
 import { openApp } from './app.ts';
 import { jwt, SECRET } from './setup.ts';
 
-const ENV = { FASTPACA_JWT_SECRET: SECRET };
+const ENV = { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' };
 const inAcme = (id: string): string => storedId('acme', id);
 const holding = (...contexts: string[]) => jwt({ contexts, tenant: 'acme', scope: 'read write' });
 

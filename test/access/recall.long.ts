@@ -20,6 +20,7 @@ const cluster = await GuardedCluster.start(
   {
     env: {
       FASTPACA_JWT_SECRET: SECRET,
+      FASTPACA_JWT_AUDIENCE: '*',
       FASTPACA_TENANT_LIMITS: 'share=100',
       // A recall ends early after a part of it.
       FASTPACA_REQUEST_TIMEOUT_MS: '120000',

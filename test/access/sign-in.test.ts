@@ -15,7 +15,7 @@ type Settings = Readonly<Record<string, string>>;
 
 const envOf = (settings: Settings) =>
   Object.fromEntries(
-    Object.entries({ SECRET, ...settings }).map(([name, text]) => [`FASTPACA_JWT_${name}`, text]),
+    Object.entries({ SECRET, AUDIENCE: '*', ...settings }).map(([name, text]) => [`FASTPACA_JWT_${name}`, text]),
   );
 
 /** Resolves to a function that gives the answer of GET /v1/access for claims. */
@@ -153,10 +153,11 @@ test('the audience is aud, else client_id, else azp', async (t) => {
   }
 });
 
-test('a key set needs an audience, and only a lone * accepts every one', async (t) => {
-  const keySet = { FASTPACA_JWT_JWKS: 'keys.json' };
-  assert.throws(() => loadConfig(keySet), /FASTPACA_JWT_AUDIENCE must be set.*='\*'/);
-  loadConfig({ ...keySet, FASTPACA_JWT_AUDIENCE: '*' });
+test('a key set and a secret need an audience, and only a lone * accepts every one', async (t) => {
+  for (const env of [{ FASTPACA_JWT_JWKS: 'keys.json' }, { FASTPACA_JWT_SECRET: SECRET }]) {
+    assert.throws(() => loadConfig(env), /FASTPACA_JWT_AUDIENCE must be set.*='\*'/);
+    loadConfig({ ...env, FASTPACA_JWT_AUDIENCE: '*' });
+  }
   const any = await open(t, { AUDIENCE: '*', CONTEXTS: '*' });
   assert.equal((await any({ aud: 'other' })).via, 'jwt');
   const listed = await open(t, { AUDIENCE: 'web,*', CONTEXTS: '*' });
@@ -194,7 +195,7 @@ test('a setting that cannot mean what it seems to stops the start', async () => 
 test('doubtful settings get a warning', () => {
   const warnings = (settings: Settings) => jwtWarnings(loadConfig(envOf(settings)).jwt).join();
   assert.equal(warnings({ AUDIENCE: 'a, b', CONTEXTS: '*' }), '');
-  assert.match(warnings({}), /AUDIENCE is not set.*CONTEXTS is not set.*refused/);
+  assert.match(warnings({}), /CONTEXTS is not set.*refused/);
   assert.match(warnings({ AUDIENCE: 'a b' }), /"a b": a list needs commas/);
   assert.match(warnings({ SECRET: 's'.repeat(31) }), /shorter than 32/);
   assert.doesNotMatch(warnings({ SECRET: 's'.repeat(32) }), /shorter/);

@@ -72,14 +72,14 @@ describe('the server\'s command line', () => {
     assert.equal(mixed.code, 1);
   });
 
-  test('--check and the log warn of JWTs without an audience', async (t) => {
-    const env = { FASTPACA_JWT_SECRET: 'the-secret-of-the-issuer-32-bytes' };
+  test('--check and the log warn of JWTs without contexts', async (t) => {
+    const env = { FASTPACA_JWT_SECRET: 'the-secret-of-the-issuer-32-bytes', FASTPACA_JWT_AUDIENCE: 'store' };
     const checked = await server(['--check'], env);
     assert.deepEqual([checked.code, /FASTPACA_JWT_CONTEXTS is not set/.test(checked.out)], [0, true]);
     const wrong = await server(['--check'], { ...env, FASTPACA_JWT_CONTEXTS: '{sub}*' });
     assert.deepEqual([wrong.code, /^fastpaca: FASTPACA_JWT_CONTEXTS is/.test(wrong.err)], [1, true]);
     const cluster = await startCluster(1, env, t);
-    assert.match(await cluster.node(0).log(), /FASTPACA_JWT_AUDIENCE is not set/);
+    assert.match(await cluster.node(0).log(), /FASTPACA_JWT_CONTEXTS is not set/);
   });
 
   test('--check names an unsupported trace setting, and refuses missing TLS files of the archive', async () => {

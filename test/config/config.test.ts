@@ -269,7 +269,7 @@ test("a node with the upstream's key and no keys of its own starts only on loopb
   const keyless = { FASTPACA_UPSTREAM_URL: 'https://models.example/v1' };
   const env = { ...keyless, FASTPACA_UPSTREAM_KEY: 'hunter2' };
   for (const host of ['', '0.0.0.0', '::', '192.0.2.1', '127.0.0.1.example', '127.1.1.1.1']) assert.match(refused({ ...env, FASTPACA_OPEN: 'true', FASTPACA_HOST: host }).message, /FASTPACA_API_KEY.*127\.0\.0\.1/);
-  const accepted = [{ FASTPACA_API_KEY: SECRET }, { FASTPACA_KEYS_FILE: 'keys.json' }, { FASTPACA_JWT_SECRET: SECRET }, ...['127.0.0.2', '::1', 'localhost'].map((host) => ({ FASTPACA_HOST: host }))];
+  const accepted = [{ FASTPACA_API_KEY: SECRET }, { FASTPACA_KEYS_FILE: 'keys.json' }, { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' }, ...['127.0.0.2', '::1', 'localhost'].map((host) => ({ FASTPACA_HOST: host }))];
   for (const more of accepted) assert.equal(loadConfig({ ...env, ...more }).upstream?.key, 'hunter2');
   assert.equal(loadConfig(env).host, '127.0.0.1');
 });

@@ -76,7 +76,7 @@ test('the notes call a release open exactly if its nodes are', async (t) => {
   const cases = {
     'auth.keysSecret=': true,
     'auth.keysSecret=named': false,
-    'auth.jwt.existingSecret=hmac': false,
+    'auth.jwt.existingSecret=hmac,auth.jwt.audience=*': false,
     'auth.jwt.jwksUrl=https://login.example.com/keys,auth.jwt.audience=*': false,
     'auth.jwt.jwksSecret=issuer,auth.jwt.audience=*': false,
   };

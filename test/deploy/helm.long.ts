@@ -68,6 +68,7 @@ test('misspelt, missing and contradictory values are refused', async () => {
     ['storage.size=20', /storage/],
     ['auth.jwt.jwksUrl=/keys.json', /jwksUrl/],
     ['auth.jwt.jwksSecret=issuer', /set auth.jwt.audience/],
+    ['auth.jwt.existingSecret=hmac', /set auth.jwt.audience/],
     ['auth.jwt.jwksUrl=https://login.example.com,auth.jwt.jwksSecret=issuer', /not both/],
     ['auth.jwt.audience=fastpaca', /audience need/],
     ['upstream.url=models.example', /upstream.url/],

@@ -12,7 +12,7 @@ import { clock, play, startApi } from './tables.ts';
 const KEY = 'the-key-of-the-operator';
 /** 1,000 tokens of `one` cost a dollar. */
 const prices = parsePrices({ one: { input_mtok: 1000, output_mtok: 0 } });
-const env = { FASTPACA_JWT_SECRET: SECRET, FASTPACA_API_KEY: KEY };
+const env = { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*', FASTPACA_API_KEY: KEY };
 const { app, node } = await startApi({ env, prices });
 const baseUrl = await app.listen({ host: '127.0.0.1', port: 0 });
 const client = createClient({ baseUrl, apiKey: KEY });

@@ -8,7 +8,7 @@ const KEY = 'the-key-of-the-operator';
 const dollar = { input_mtok: 1000, output_mtok: 0 };
 const two = { ...dollar, input_mtok: 2000, cache_write_1h_mtok: 4000 };
 const prices = parsePrices({ one: dollar, two });
-const env = { FASTPACA_JWT_SECRET: SECRET, FASTPACA_API_KEY: KEY };
+const env = { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*', FASTPACA_API_KEY: KEY };
 const { app } = await startApi({ env, prices });
 
 const table = (id: string, name: string) => (rows: string) =>

@@ -42,6 +42,7 @@ const embeddings = await startSlowEmbeddings();
 const settings = {
   FASTPACA_API_KEY: OPERATOR,
   FASTPACA_JWT_SECRET: SECRET,
+  FASTPACA_JWT_AUDIENCE: '*',
   FASTPACA_JWT_CONTEXTS: '*',
   FASTPACA_JWT_RIGHTS: 'read,write,generate',
   FASTPACA_CLUSTER_SECRET: 'a-secret-of-sufficient-length-for-a-cluster',

@@ -9,6 +9,7 @@ import { all, textOf } from './cases.ts';
 
 const env = {
   FASTPACA_JWT_SECRET: SECRET,
+  FASTPACA_JWT_AUDIENCE: '*',
   FASTPACA_JWT_CONTEXTS: '*',
   FASTPACA_JWT_RIGHTS: 'read,write',
 };

@@ -21,6 +21,7 @@ const cluster = await GuardedCluster.start(
   {
     env: {
       FASTPACA_JWT_SECRET: SECRET,
+      FASTPACA_JWT_AUDIENCE: '*',
       FASTPACA_JWT_CONTEXTS: '*',
       FASTPACA_TENANT_LIMITS: 'limited.streams=2',
     },

@@ -11,6 +11,7 @@ const { model, url } = await startGateway({
   env: {
     FASTPACA_API_KEY: OPERATOR,
     FASTPACA_JWT_SECRET: SECRET,
+    FASTPACA_JWT_AUDIENCE: '*',
     FASTPACA_JWT_CONTEXTS: '{sub}/*,room-*',
     FASTPACA_JWT_RIGHTS: 'read,write,generate',
   },

@@ -9,6 +9,7 @@ const { url, openRoom } = await startRooms(
   {
     FASTPACA_API_KEY: OPERATOR,
     FASTPACA_JWT_SECRET: SECRET,
+    FASTPACA_JWT_AUDIENCE: '*',
     FASTPACA_JWT_CONTEXTS: 'room-*',
     FASTPACA_JWT_RIGHTS: 'read,write',
   },

@@ -10,6 +10,7 @@ const { model, url, openRoom } = await startRooms(
   {
     FASTPACA_API_KEY: OPERATOR,
     FASTPACA_JWT_SECRET: SECRET,
+    FASTPACA_JWT_AUDIENCE: '*',
     FASTPACA_JWT_CONTEXTS: '{sub}/*,room-*',
     FASTPACA_JWT_RIGHTS: 'read,append,generate',
   },

@@ -13,6 +13,7 @@ const BODY = { model: 'gpt-4o', messages: [user('Q')] };
 const env = {
   FASTPACA_API_KEY: OPERATOR,
   FASTPACA_JWT_SECRET: SECRET,
+  FASTPACA_JWT_AUDIENCE: '*',
   FASTPACA_JWT_CONTEXTS: '{sub}/*',
   FASTPACA_JWT_USER: '{email}',
   FASTPACA_JWT_RIGHTS: 'read,write,generate',

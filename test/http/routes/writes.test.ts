@@ -23,7 +23,7 @@ async function open(t: TestContext) {
   };
   const { app, store } = await appFor(
     t,
-    { FASTPACA_JWT_SECRET: SECRET },
+    { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' },
     { eraser: { erase, find: async () => assert.fail(), fence: async () => assert.fail() } },
   );
   const as = async (claims: object) => {
