@@ -34,7 +34,7 @@ export interface Call {
 const ANSWER = Buffer.from('{"ok":true}');
 export const ETAG = '"v1"';
 
-export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scanner' | 'summaries' | 'attachments'>> {
+export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scanner' | 'summaries' | 'attachments' | 'typed'>> {
   readonly calls: Call[] = [];
   readonly ids = new Set<string>();
   /** Thrown by every verb while set. */
@@ -53,6 +53,8 @@ export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scan
   readonly attachments: Partial<ContextService['attachments']> = { piece: async () => null, content: async function* () {}, renderTail: (_id, { body }) => body, render: (_id, { body }) => body };
 
   readonly reads = { read: (id: string, verb: ReadVerb, freshness: Freshness) => this.#read(id, verb, freshness) };
+  /** No context has a family. */
+  readonly typed = { info: async () => ({ metadata: {} }) };
   readonly scanner = { find: this.#reader('find'), timeoutMs: 5000 };
   tail = this.#reader('tail');
   readonly remove = this.#writer('remove', () => undefined);

@@ -23,12 +23,13 @@ import { readableText } from '../../../src/messages/message-texts.ts';
 import { startArchivedCluster } from '../../support/archive/archived-cluster.ts';
 import { call, PATIENT, until } from '../../support/processes.ts';
 import { execute, ROOT } from '../../support/programs.ts';
-import { checkOutRelease, PREVIOUS_RELEASE } from '../../support/released.ts';
+import { checkOutRelease, RELEASES } from '../../support/released.ts';
 
 const { cluster, postgres } = await startArchivedCluster(1, {});
 const { url } = cluster.node(0);
 const client = createClient({ baseUrl: url, ...PATIENT });
-const source = join(checkOutRelease(['sdk/src'], PREVIOUS_RELEASE), 'sdk/src');
+// The last release whose threads have no transcript.
+const source = join(checkOutRelease(['sdk/src'], RELEASES[11]), 'sdk/src');
 const released: { createClient: typeof createClient; FastpacaSaver: typeof FastpacaSaver } = {
   ...(await import(join(source, 'index.ts'))),
   ...(await import(join(source, 'langgraph.ts'))),
@@ -87,7 +88,7 @@ describe('a transcript', () => {
       });
     }
 
-    test(`begins at the next step of a thread of the last release: ${kind}`, async () => {
+    test(`begins at the next step of a thread of 0.5.0: ${kind}`, async () => {
       const id = `released ${kind}`;
       const say = (by: BaseCheckpointSaver, text: string) =>
         chat(by, { messages: channel() }).invoke(ask(text), thread(id));
