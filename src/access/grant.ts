@@ -9,7 +9,7 @@ export interface Grant {
   readonly via: 'key' | 'jwt' | 'token' | 'open' | 'none';
   /** Name of the key, or subject of the JWT or token; '' if there is none. */
   readonly name: string;
-  /** Of a person's JWT: the only `user_id` that it may store. */
+  /** Of a person's JWT, or a token's subject: the only `user_id` that it may store. */
   readonly user?: string;
   /** Name of the key that asked for the token. */
   readonly issuer?: string;

@@ -33,7 +33,8 @@ export const TOKEN_BODY = {
         type: 'string',
         minLength: 1,
         maxLength: 128,
-        description: "The user's name in the audit trail and in rate limits.",
+        description:
+          'The user who holds it. She is the author of its writes, and it cannot write for anybody else.',
       },
     },
     ['contexts'],
@@ -121,6 +122,7 @@ function grantOf({ iss, sub = '', tenant = '', contexts, scope, exp }: Claims): 
   return {
     via: 'token',
     name: sub,
+    ...(sub !== '' && { user: sub }),
     issuer: iss,
     tenant,
     contexts,

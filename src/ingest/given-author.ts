@@ -42,7 +42,7 @@ export function authorOf(
   const [own, other] = [person, value].map((id) => JSON.stringify(shorten(id)));
   throw new ApiError(
     'forbidden',
-    `This JWT is of the user ${own}, so it cannot store under ${other}. Leave author out.`,
+    `This token is of the user ${own}, so it cannot store under ${other}. Leave author out.`,
     { path: `${path}.author` },
   );
 }

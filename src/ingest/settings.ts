@@ -183,10 +183,11 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   // An application's policy serves conversations of any budget. Reads limit what does not fit. A body's `set_by` does not make a policy one of these.
   const isOfApp = settings.hasAppPolicy === true || (setBy.policy === 'app' && settings.setBy?.policy === undefined);
   const mustFit = tokenBudget !== NO_BUDGET && !isOfApp;
-  if (mustFit && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
+  // Errors quote no stored setting, since the caller may lack the right `read`.
+  if (mustFit && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens (${settings.policy?.summary?.tokens}) must be below token_budget.`);
   // Only a new value is checked. If the budget is lowered later, reads limit recall to half of it.
   const isRecallChanged = policy.recallTokens !== current?.policy.recallTokens;
-  if (mustFit && isRecallChanged && (policy.recallTokens ?? 0) > tokenBudget / 2) throw invalid('policy.config.recall_tokens', `policy.config.recall_tokens must not exceed half of token_budget (${tokenBudget}).`);
+  if (mustFit && isRecallChanged && (policy.recallTokens ?? 0) > tokenBudget / 2) throw invalid('policy.config.recall_tokens', `policy.config.recall_tokens (${policy.recallTokens}) must not exceed half of token_budget.`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);
@@ -264,7 +265,7 @@ function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy;
 
 function fitTarget(policy: Policy, triggerRatio: number, isGiven: boolean): Policy {
   if (policy.targetRatio <= triggerRatio) return policy;
-  if (isGiven) throw invalid('policy.config.target_ratio', `policy.config.target_ratio (${policy.targetRatio}) must not exceed trigger_ratio (${triggerRatio}).`);
+  if (isGiven) throw invalid('policy.config.target_ratio', `policy.config.target_ratio (${policy.targetRatio}) must not exceed trigger_ratio.`);
   return { ...policy, targetRatio: triggerRatio };
 }
 

@@ -126,7 +126,10 @@ test('a token outlives a rotation of its key and of the cluster secret, and not 
 });
 
 test('the contexts of a caller bound each kind of call', async (t) => {
-  const { status, ask, store } = await openApp(t, { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' });
+  const { status, ask, store } = await openApp(t, {
+    FASTPACA_JWT_SECRET: SECRET,
+    FASTPACA_JWT_AUDIENCE: '*',
+  });
   const holding = (...contexts: string[]) => jwt({ contexts, scope: 'read write admin' });
   for (const [contexts, line, expected] of [
     [['u-1'], 'GET /contexts/u-1', 200],

@@ -10,7 +10,11 @@ const PROXY = (): string => '10.0.0.1';
 
 /** Counts the checks of signatures, which run on the threads of the storage. */
 async function start(t: TestContext) {
-  const config = loadConfig({ FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*', FASTPACA_JWT_CONTEXTS: '*' });
+  const config = loadConfig({
+    FASTPACA_JWT_SECRET: SECRET,
+    FASTPACA_JWT_AUDIENCE: '*',
+    FASTPACA_JWT_CONTEXTS: '*',
+  });
   const keys = await Authenticator.open({ config, logger: new LogDouble(), clusterKeys: () => [] });
   t.after(() => keys.close());
   const checks = { running: 0, mostAtOnce: 0, begun: 0 };

@@ -15,7 +15,10 @@ type Settings = Readonly<Record<string, string>>;
 
 const envOf = (settings: Settings) =>
   Object.fromEntries(
-    Object.entries({ SECRET, AUDIENCE: '*', ...settings }).map(([name, text]) => [`FASTPACA_JWT_${name}`, text]),
+    Object.entries({ SECRET, AUDIENCE: '*', ...settings }).map(([name, text]) => [
+      `FASTPACA_JWT_${name}`,
+      text,
+    ]),
   );
 
 /** Resolves to a function that gives the answer of GET /v1/access for claims. */

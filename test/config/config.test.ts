@@ -171,7 +171,8 @@ test('each setting of JWTs has its field, and needs a way to verify them', () =>
 test('a secret that is set but empty is refused, and a bad one is not repeated in the message', () => {
   for (const name of ['KEYS_FILE', 'JWT_JWKS', 'JWT_CONTEXTS', 'JWT_TENANT', 'JWT_RIGHTS']) assert.match(refused({ [`FASTPACA_${name}`]: ' ' }).message, /set but empty/);
   for (const variable of ['FASTPACA_API_KEY', 'FASTPACA_CLUSTER_SECRET', 'FASTPACA_METRICS_TOKEN', 'FASTPACA_JWT_SECRET', 'FASTPACA_COMPACTION_WEBHOOK_SECRET']) {
-    assert.doesNotThrow(() => loadConfig({ [variable]: 's'.repeat(16) }));
+    const audience = variable === 'FASTPACA_JWT_SECRET' && { FASTPACA_JWT_AUDIENCE: '*' };
+    assert.doesNotThrow(() => loadConfig({ [variable]: 's'.repeat(16), ...audience }));
     assert.match(refused({ [variable]: '' }).message, /empty/);
     for (const bad of ['hunter2 hunter2 hunter2', 'hunter2'.padEnd(15, '!'), `${SECRET},hunter2`]) {
       const { message } = refused({ [variable]: bad });

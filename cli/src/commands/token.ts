@@ -25,7 +25,7 @@ export function token(program: Command): void {
     .addOption(contextsOption().makeOptionMandatory())
     .addOption(rightsOption(TOKEN_RIGHTS))
     .option('--expires <duration>', 'up to 24h; default: 15m', ttlOf)
-    .option('--subject <name>', 'its holder in the audit trail')
+    .option('--subject <name>', 'the user who holds it, and is the author of its writes')
     .addHelpText('after', HELP)
     .action(async ({ contexts, rights = ['read'], expires, subject }: Options) => {
       const { client } = await authorize(command, { rights });

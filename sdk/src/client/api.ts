@@ -228,7 +228,7 @@ export interface components {
             replaced_at_version?: unknown;
             /** Ignored. */
             branch?: unknown;
-            /** Who wrote it, in place of Fastpaca-User. A person's JWT may name only her. Ignored in an edit, and beside seq unless the append has `imported` and names no user. */
+            /** Who wrote it, in place of Fastpaca-User. A person's JWT or token may name only her. Ignored in an edit, and beside seq unless the append has `imported` and names no user. */
             author?: string;
         };
         Message: {
@@ -747,7 +747,7 @@ export interface components {
                 rights?: ("read" | "append" | "write" | "generate")[];
                 /** @default 900 */
                 ttl_seconds?: number;
-                /** The user's name in the audit trail and in rate limits. */
+                /** The user who holds it. She is the author of its writes, and it cannot write for anybody else. */
                 subject?: string;
             };
         };

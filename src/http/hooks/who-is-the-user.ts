@@ -1,6 +1,6 @@
 /**
- * The person behind a write. A person's JWT cannot store text under another user, whose recall
- * would show it to a model.
+ * The person behind a write. A person's JWT or token cannot store text under another user, whose
+ * recall would show it to a model.
  */
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
@@ -28,7 +28,7 @@ export const USER_HEADER = {
     type: 'string',
     maxLength: PERSON_LENGTH_MAX,
     description:
-      "The user who becomes the `author` of the messages. Not needed with a person's JWT. After `UTF-8''`, the id is percent-encoded.",
+      "The user who becomes the `author` of the messages. Not needed with a person's JWT or token. After `UTF-8''`, the id is percent-encoded.",
   },
 } as const;
 /**
@@ -101,10 +101,8 @@ function decodeUser(text: string): string {
 function assertUser(grant: Grant, user: string): void {
   if (grant.user === undefined || grant.user === user) return;
   const [own, other] = [grant.user, user].map((id) => JSON.stringify(shorten(id)));
-  throw forbidden(
-    grant,
-    `is of the user ${own}, by FASTPACA_JWT_USER, so it cannot store under ${other}`,
-  );
+  const source = grant.via === 'jwt' ? 'FASTPACA_JWT_USER' : 'its subject';
+  throw forbidden(grant, `is of the user ${own}, by ${source}, so it cannot store under ${other}`);
 }
 
 export function keepToOwnUser(api: FastifyInstance, depthMax: number): void {

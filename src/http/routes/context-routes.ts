@@ -17,6 +17,7 @@ import { erasureWarning, sparedWarning } from './erasure-warning.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, listOf, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, SHARE, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeOf, timeRangeOf } from './time-range.ts';
+import { shownContext, WITHOUT_READ } from './write-answers.ts';
 
 /** Each reads all groups, as a listing does. */
 const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 256, waitingPerClient: 64 };
@@ -179,7 +180,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const putContext = operation({
     call: { name: 'putContext', rights: ['append'], creates: 'this' },
     summary: 'Create or update a context',
-    description: 'An update changes only the fields it sends. A target_ratio that it does not send follows trigger_ratio down.',
+    description: `An update changes only the fields it sends. A target_ratio that it does not send follows trigger_ratio down. ${WITHOUT_READ}`,
     params: CONTEXT,
     headers: USER_HEADER,
     body: ref('Settings'),
@@ -189,7 +190,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.put('/contexts/:id', { schema: putContext, ...smallBody(deps) }, async (request, reply) => {
     const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config), request.grant.rights, requesterOf(request));
-    return sender.send(reply, created ? 201 : 200, body);
+    return sender.send(reply, created ? 201 : 200, shownContext(request, body));
   });
 
   const getContext = operation({ call: { name: 'getContext', rights: ['read'] }, summary: 'Read a context', params: CONTEXT, query: FRESHNESS, success: { 200: ref('Context') }, errors: [...READ_ERRORS, 'conflict'] });
@@ -236,19 +237,20 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const undeleteContext = operation({
     call: { name: 'undeleteContext', rights: ['write'] },
     summary: 'Make a tombstoned context active again',
-    description: 'An active context stays as it is. A purged one can only be restored from a backup.',
+    description: `An active context stays as it is. A purged one can only be restored from a backup. ${WITHOUT_READ}`,
     params: CONTEXT,
     success: { 200: ref('Context') },
     errors: [...READ_ERRORS, 'context_purged', 'read_only'],
   });
   api.post('/contexts/:id/undelete', { schema: undeleteContext }, async (request, reply) => {
-    return sender.send(reply, 200, (await store.undelete(request.params.id)).body);
+    return sender.send(reply, 200, shownContext(request, (await store.undelete(request.params.id)).body));
   });
 
   const patchMetadata = operation({
     call: { name: 'patchMetadata', rights: ['write'] },
     headers: USER_HEADER,
     summary: 'Change metadata by JSON merge patch (RFC 7396)',
+    description: WITHOUT_READ,
     params: CONTEXT,
     body: PATCH_BODY,
     success: { 200: ref('Context') },
@@ -256,7 +258,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.patch('/contexts/:id/metadata', { schema: patchMetadata, ...smallBody(deps) }, async (request, reply) => {
     const { body } = await store.patchMetadata(request.params.id, parseMetadataPatch(bodyOf(request), config), requesterOf(request));
-    return sender.send(reply, 200, body);
+    return sender.send(reply, 200, shownContext(request, body));
   });
 }
 

@@ -24,6 +24,7 @@ import { toJson } from '../../queries/index.ts';
 import { requesterOf, USER_HEADER } from '../hooks/who-is-the-user.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
+import { shownContext } from './write-answers.ts';
 
 /** As documented by OpenAI. */
 const ITEMS_DEFAULT = 20;
@@ -77,13 +78,13 @@ export function encodeConversationId({ url = '' }: { readonly url?: string | und
   return url.startsWith(CONVERSATIONS_PATH) ? url.replace(PREFIXED_ID, (id) => id.replaceAll('/', '%2F')) : url;
 }
 
-async function readConversation({ store }: Pick<ApiRouteDeps, 'store'>, id: string): Promise<Buffer> {
-  return conversationOf(id, (await store.reads.read(id, { verb: 'get' }, 'linearizable')).body);
+async function readConversation({ store }: Pick<ApiRouteDeps, 'store'>, request: FastifyRequest, id: string): Promise<Buffer> {
+  return conversationOf(request, id, (await store.reads.read(id, { verb: 'get' }, 'linearizable')).body);
 }
 
 /** The conversation as answers have it. `context`: the answer of the store. A deleted context is none. */
-function conversationOf(id: string, context: Buffer): Buffer {
-  const { status, created_at: createdAt, metadata } = JSON.parse(context.toString()) as { status: string; created_at: string; metadata: JsonObject };
+function conversationOf(request: FastifyRequest, id: string, context: Buffer): Buffer {
+  const { status, created_at: createdAt, metadata = {} } = JSON.parse(shownContext(request, context).toString()) as { status: string; created_at: string; metadata?: JsonObject };
   if (status !== 'active') throw new ApiError('context_not_found', `Conversation ${quotedId(id)} was deleted. Create another one, or bring it back with POST /v1/contexts/:id/undelete.`);
   return toJson({ id: plainId(id), object: 'conversation', created_at: Math.floor(Date.parse(createdAt) / 1000), metadata });
 }
@@ -128,11 +129,11 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     }
     if (ofApp !== null) await store.putPlanned(id, ofApp);
     await store.noteOwnId(id);
-    return sender.send(reply, 200, await readConversation(deps, id));
+    return sender.send(reply, 200, await readConversation(deps, request, id));
   });
 
   const getConversation = operation({ call: { name: 'getConversation', rights: ['read'] }, summary: 'Read a conversation (OpenAI)', params: CONTEXT, success: { 200: CONVERSATION }, errors: READ_ERRORS });
-  api.get('/conversations/:id', { schema: getConversation }, async (request, reply) => sender.send(reply, 200, await readConversation(deps, request.params.id)));
+  api.get('/conversations/:id', { schema: getConversation }, async (request, reply) => sender.send(reply, 200, await readConversation(deps, request, request.params.id)));
 
   const updateConversation = operation({
     call: { name: 'updateConversation', rights: ['write'] },
@@ -148,8 +149,8 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     // Refuses the other settings that parsePut accepts.
     const { metadata } = parseFields(body, UPDATE_BODY, config.depthMax).fields;
     const settings = metadata === null ? toJson({ metadata: {} }) : body;
-    await readConversation(deps, id);
-    return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(settings, config), RIGHTS, requesterOf(request))).body));
+    await readConversation(deps, request, id);
+    return sender.send(reply, 200, conversationOf(request, id, (await store.put(id, parsePut(settings, config), RIGHTS, requesterOf(request))).body));
   });
 
   const deleteConversation = operation({
@@ -163,7 +164,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
   api.delete('/conversations/:id', { schema: deleteConversation }, async (request, reply) => {
     const { id } = request.params;
     refuseBody(request);
-    await readConversation(deps, id);
+    await readConversation(deps, request, id);
     await store.remove(id);
     return sender.sendValue(reply, 200, { id: plainId(id), object: 'conversation.deleted', deleted: true });
   });
@@ -209,7 +210,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   });
   api.get('/conversations/:id/items', { schema: listItems }, async (request, reply) => {
     const { id } = request.params;
-    await readConversation(deps, id);
+    await readConversation(deps, request, id);
     return sendItems(request, reply, deps, { id, ...request.query, toSeq: null });
   });
 
@@ -233,7 +234,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     const { id, item } = request.params;
     refuseBody(request);
     await store.removeMessage(id, nameOf(item), { ifVersion: -1, erase: false });
-    return sender.send(reply, 200, await readConversation(deps, id));
+    return sender.send(reply, 200, await readConversation(deps, request, id));
   });
 }
 

@@ -304,7 +304,7 @@ export const COMPONENTS: readonly Component[] = [
         edited_at: { description: 'Ignored.' },
         replaced_at_version: { description: 'Ignored.' },
         branch: { description: 'Ignored.' },
-        author: { type: 'string', description: "Who wrote it, in place of Fastpaca-User. A person's JWT may name only her. Ignored in an edit, and beside seq unless the append has `imported` and names no user." },
+        author: { type: 'string', description: "Who wrote it, in place of Fastpaca-User. A person's JWT or token may name only her. Ignored in an edit, and beside seq unless the append has `imported` and names no user." },
       },
       ['role'],
     ),

@@ -1,8 +1,9 @@
-/** Sends the answer of an append, a rewind or the end of a draft, with the window if it was asked for. */
+/** The answers of writes. Only a caller with the right `read` gets a window, settings or metadata. */
 import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { WINDOW_REQUEST, type Written } from '../../service/index.ts';
 import { ApiError } from '../../base/errors.ts';
+import { hasRight } from '../../base/rights.ts';
 import { seqDetails } from '../hooks/audit-details.ts';
 import { assertRight } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';
@@ -21,8 +22,25 @@ export const WINDOW_ANSWER = {
 } as const;
 
 const END = Buffer.from('}\n');
+/** The fields of a context that a caller without `read` gets. */
+const STATE = [
+  'id',
+  'status',
+  'version',
+  'config_revision',
+  'last_seq',
+  'created_at',
+  'updated_at',
+];
+export const WITHOUT_READ = `Without the right read, the answer has only ${STATE.join(', ')}.`;
 
-/** Sends `written` as the answer to the request of `reply`, which names a context. */
+/** The JSON of a changed context, as far as the caller may see it. */
+export function shownContext({ grant }: FastifyRequest, context: Buffer): Buffer {
+  if (hasRight(grant, 'read')) return context;
+  return Buffer.from(`${JSON.stringify(JSON.parse(context.toString()), STATE)}\n`);
+}
+
+/** Sends the answer of an append, a rewind or the end of a draft, with the window if it was asked for. */
 export async function sendWritten(
   { store, answers, sender, meaning }: ApiRouteDeps,
   reply: FastifyReply,

@@ -7,7 +7,9 @@ import { sparedWarning } from '../../../src/http/routes/erasure-warning.ts';
 import { bearer, jwt, SECRET } from '../../access/setup.ts';
 import { HI, play, startApi, x } from '../tables.ts';
 
-const { app, node } = await startApi({ env: { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' } });
+const { app, node } = await startApi({
+  env: { FASTPACA_JWT_SECRET: SECRET, FASTPACA_JWT_AUDIENCE: '*' },
+});
 const FAMILY = '?purge=true&family=true';
 
 /** Plays rows as a caller with these claims. */

@@ -66,7 +66,7 @@ test('the setting is at most half of the budget, and not for the policy manual',
       token_budget: 1000,
       policy: { strategy, config: { recall_tokens } },
     });
-  assert.match((await put('last_n', 501)).text, /half of token_budget \(1000\)/);
+  assert.match((await put('last_n', 501)).text, /\(501\) must not exceed half of token_budget/);
   assert.equal((await put('manual', 100)).status, 400);
   assert.equal(
     ((await put('skip_parts', 500)).json['policy'] as Json)['config'].recall_tokens,

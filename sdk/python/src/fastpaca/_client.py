@@ -283,7 +283,7 @@ class AsyncClient:
         subject: str | None = None,
     ) -> Token:
         """Signs a token for a browser, by default to read for 15 minutes. ``contexts`` are ids, or prefixes that end
-        in ``*``. ``subject`` names the user in the audit trail."""
+        in ``*``. ``subject`` is the user who holds it, and the author of its writes."""
         patterns = [contexts] if isinstance(contexts, str) else list(contexts)
         body = given(contexts=patterns, rights=rights, ttl_seconds=ttl_seconds, subject=subject)
         token: Token = await self._transport.send("POST", "/tokens", body=body)

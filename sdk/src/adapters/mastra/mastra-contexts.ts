@@ -256,7 +256,7 @@ function possibleCallers({ threadId, resourceId }: Owner, subAgents: ReadonlySet
 async function changeOwner(context: Context, settings: Settings, user: Owner): Promise<void> {
   const metadata = { user_id: user.resourceId, ...settings.metadata };
   await context.update({ ...settings, metadata }).catch((error: unknown) =>
-    // A person's JWT has named her in each write, and allows no other id.
+    // A person's JWT or token has named her in each write, and allows no other id.
     hasCode(error, 'forbidden') ? context.update(settings) : Promise.reject(error),
   );
 }
