@@ -39,7 +39,7 @@ import { sentItems } from '../omissions.ts';
 import { responsesSpeller } from '../spelling/responses-speller.ts';
 import { metadataOf, speakerOf } from '../stored-parts.ts';
 import type { MessagePart } from '../stored-parts.ts';
-import { withUsableTools } from '../tool-servers.ts';
+import { withUsableTools } from './tool-servers.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
 import { hasNewType, newBlocksIn } from './own-blocks.ts';
 import { inputContent, isInputBlock, isReadable } from './responses-blocks.ts';

@@ -2,8 +2,8 @@
  * Tools that a message defines, such as the MCP servers of an `additional_tools` item. The log has
  * them without their credentials (src/requests/credentials.ts), so a model cannot use that form.
  */
-import { parseSpelt } from '../base/exact-json.ts';
-import { isObject, type JsonObject } from '../base/json.ts';
+import { parseSpelt } from '../../base/exact-json.ts';
+import { isObject, type JsonObject } from '../../base/json.ts';
 
 export const REDACTED = '[redacted]';
 export const REDACTED_JSON = JSON.stringify(REDACTED);
