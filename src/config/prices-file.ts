@@ -28,10 +28,13 @@ const RATES = [
   'web_searches_kcount',
   'storage_searches_kcount',
   'requests_kcount',
+  'characters_kcount',
+  'images_kcount',
+  'audio_hours',
 ] as const;
 const RATE_MAX = 1_000_000;
 
-/** The names are those of genai-prices, which lacks `cache_write_12h_mtok`. */
+/** The names are those of genai-prices, which lacks the 12-hour cache, characters and images. */
 export type Rates = { readonly [Name in (typeof RATES)[number]]?: Rate };
 
 export interface DatedRates {
@@ -112,7 +115,9 @@ function parseRate(value: unknown, place: string): Rate {
 
 function dollars(value: unknown, place: string): number {
   if (typeof value === 'number' && value >= 0 && value <= RATE_MAX) return value;
-  const unit = place.includes('_kcount') ? 'a thousand uses' : 'a million tokens';
+  let unit = 'a million tokens';
+  if (place.includes('_kcount')) unit = 'a thousand uses';
+  if (place.includes('_hours')) unit = 'an hour';
   throw new Error(
     `${place} is ${JSON.stringify(value) ?? 'missing'}: it must be the dollars for ${unit}, a number from 0 to ${RATE_MAX}`,
   );

@@ -14,6 +14,7 @@ import { openai } from './protocols/openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import { promptTokensOf } from './plan/payer.ts';
 import type { Protocol } from './protocols/protocol.ts';
+import { quantityOf, withDuration } from './quantities.ts';
 import { relayAnswer, relayBytes, relayStream } from './relay/relay.ts';
 import { isStream } from './relay/stream-label.ts';
 
@@ -26,10 +27,19 @@ export const RECORD_WAIT_MS = 1000;
  * The members of a response that the billing record needs. Only these are parsed, because the rest
  * can be megabytes of embeddings.
  */
-const RECORDED = ['model', 'service_tier', 'usage', 'error', 'output', 'tools', 'tool_usage'];
+const RECORDED = [
+  'model',
+  'service_tier',
+  'usage',
+  'error',
+  'output',
+  'tools',
+  'tool_usage',
+  'duration',
+];
 const BEGINNING_BYTES = 4096;
-/** Paths that have no Protocol, but are billed by the tokens of their text. */
-const TEXT_PATHS = ['/embeddings', '/completions'];
+/** Paths that cost nothing, unless their answer has a usage or a charge. */
+const FREE_PATHS = ['/messages/count_tokens', '/responses/input_tokens', '/moderations'];
 
 export interface Passing {
   readonly path: string;
@@ -51,8 +61,9 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   const stream = protocol && { protocol, accumulator: protocol.accumulator(fields, {}) };
   const usageRequest = protocol?.usageRequestOf(fields) ?? {};
   meter.notePayer(call.tenant, call.appName);
-  const isCounted = meter.hasPayer && (protocol !== null || TEXT_PATHS.includes(path));
-  if (isCounted) meter.notePrompt(promptTokensOf(call));
+  const mayBeFree = FREE_PATHS.includes(path);
+  const quantity = call.body && quantityOf(path, call.body);
+  if (meter.hasPayer && !mayBeFree && quantity === null) meter.notePrompt(promptTokensOf(call));
   await assertWaiting(call, signal);
   meter.start();
   const sending = { path, vendor, changes, usageRequest, mayBeRefusedUnnamed: true, signal };
@@ -68,7 +79,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   });
   // A GET, such as for the list of models, generates nothing and is not billed.
   if (call.body !== null) {
-    const mayBeFree = protocol === null && !isCounted;
+    if (quantity !== null) meter.noteQuantity(withDuration(quantity, outcome.response));
     const ledger = { tenant: call.tenant, app: call.appName };
     const recording = recordInLedger(parts, { ledger, meter, outcome, mayBeFree });
     const summary = summaryIn(outcome.response);

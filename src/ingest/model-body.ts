@@ -21,6 +21,8 @@ export abstract class ModelBody {
   /** Its Content-Type. */
   abstract readonly type: string;
   abstract readonly fields: JsonObject;
+  /** Its bytes as it came. */
+  abstract readonly size: number;
   readonly #onWait: OnWait;
   #isWaiting = false;
   #isParsed = false;

@@ -51,6 +51,7 @@ interface Options {
 
 export class ModelRequest extends ModelBody implements RequestParts {
   readonly type = 'application/json';
+  readonly size: number;
   /** The size of the messages as the program wrote them. */
   readonly messageBytes: number;
   /** The upstream gets only a part of the history. */
@@ -74,6 +75,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
   /** Throws ApiError unless the body is a JSON object. */
   constructor(bytes: Buffer, { member, onWait }: Options) {
     super(onWait);
+    this.size = bytes.length;
     const span = listIn(bytes, member);
     const others = span === null ? bytes : withEmptyList(bytes, span);
     const { fields, texts } = parseFields(others, { type: 'object' }, DEPTH_MAX);

@@ -4,15 +4,16 @@ import type { JsonObject } from '../base/json.ts';
 import { invalid } from '../base/validation.ts';
 import { ModelBody, type OnWait } from './model-body.ts';
 
-/** The model's name is looked for in so many parts, and in so many bytes of each. */
+/** A field is looked for in so many parts, and in so many bytes of each. */
 const PARTS_MAX = 100;
 const PART_BYTES_MAX = 1024;
-const NAMES_MODEL = /^content-disposition: *form-data; *name=(?:"model"|model) *$/im;
+const FIELD_NAME = /^content-disposition: *form-data; *name=("?)(\w+)\1 *$/im;
 
 export class ModelUpload extends ModelBody {
   readonly type: string;
-  /** Only `model`. */
+  /** Only `model`, and `n`, the number of images. */
   readonly fields: JsonObject;
+  readonly size: number;
   #bytes: Buffer;
 
   /** Throws ApiError unless `type` has a boundary. */
@@ -23,7 +24,9 @@ export class ModelUpload extends ModelBody {
       throw invalid('Content-Type', 'Content-Type: multipart/form-data needs its boundary.');
     }
     this.type = type;
-    this.fields = { model: modelIn(bytes, `--${boundary}\r\n`) };
+    const given = fieldsIn(bytes, `--${boundary}\r\n`);
+    this.fields = { model: given.get('model'), n: given.get('n') };
+    this.size = bytes.length;
     this.#bytes = bytes;
   }
 
@@ -41,14 +44,16 @@ export class ModelUpload extends ModelBody {
   }
 }
 
-/** A parser of forms would copy every file. */
-function modelIn(bytes: Buffer, delimiter: string): string | undefined {
+/** The first line of each field that is no file. A parser of forms would copy every file. */
+function fieldsIn(bytes: Buffer, delimiter: string): Map<string, string> {
+  const fields = new Map<string, string>();
   let start = bytes.indexOf(delimiter);
   for (let parts = 0; start !== -1 && parts < PARTS_MAX; parts++) {
     const beginning = bytes.toString('utf8', start, start + PART_BYTES_MAX);
     const [headers = '', content = ''] = beginning.split('\r\n\r\n');
-    if (NAMES_MODEL.test(headers)) return content.split('\r\n')[0];
+    const name = FIELD_NAME.exec(headers)?.[2];
+    if (name !== undefined) fields.getOrInsert(name, content.split('\r\n')[0] ?? '');
     start = bytes.indexOf(delimiter, start + delimiter.length);
   }
-  return undefined;
+  return fields;
 }

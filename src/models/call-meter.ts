@@ -3,7 +3,14 @@ import { randomUUID } from 'node:crypto';
 import type { ApiError } from '../base/errors.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
 import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
-import { isFinal, readCharge, UNFINISHED, usageOfResponse } from '../prices/index.ts';
+import {
+  isFinal,
+  readCharge,
+  UNFINISHED,
+  usageOfResponse,
+  withQuantity,
+  type Quantity,
+} from '../prices/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { answerTokens } from './rough-tokens.ts';
 import type { Upstream, UpstreamAnswer, UpstreamError } from './upstream.ts';
@@ -76,6 +83,7 @@ export class CallMeter {
   #chargedUsd: number | null = null;
   #payer: Payer | null = null;
   #promptTokens = 0;
+  #quantity: Quantity | null = null;
   #nanos = 0;
 
   constructor(parts: MeterParts, call: MeteredCall) {
@@ -128,6 +136,11 @@ export class CallMeter {
     this.#promptTokens = tokens;
   }
 
+  /** The characters, images or seconds that stand in for a missing usage. */
+  noteQuantity(quantity: Quantity): void {
+    this.#quantity = quantity;
+  }
+
   /**
    * Counts the call against daily limits. Call it once, before the record is written
    * (catalog/bill/daily-spend.ts).
@@ -178,9 +191,10 @@ export class CallMeter {
       // A usage that cannot be read leaves the call unmeasured.
       report = withResult(read(fields, isAside), result);
     }
-    const needsCount = this.#payer !== null && !outcome.isRefused && !isFinal(report);
+    if (outcome.isRefused || isFinal(report)) return report;
+    if (this.#quantity !== null) return withQuantity(report, this.#quantity);
     const inputTokens = report.inputTokens || this.#promptTokens;
-    if (!needsCount || inputTokens === 0) return report;
+    if (this.#payer === null || inputTokens === 0) return report;
     const seen = answerTokens(response);
     // The provider's first count of output is a placeholder, and no sign that an answer was seen.
     if (seen === 0 && report.inputTokens > 0) return report;

@@ -3,6 +3,7 @@ export { sumOfCall, sumOfCalls, type Tokens } from './call-sum.ts';
 export { usageOfResponse } from './extras.ts';
 export { asUnfinished, isFinal, isUnfinished, UNFINISHED } from './unfinished.ts';
 export { readCharge } from './upstream-charge.ts';
+export { type Quantity, withQuantity } from './without-tokens.ts';
 export { priceTableVersion } from './price-table-version.ts';
 export { CAUTIOUS_RATES, type Cost, loadPricePackage, type PricedCall, Prices } from './prices.ts';
 export { nameIn, readReport, type ReportReader, reportReader, USAGE_BODY } from './report.ts';

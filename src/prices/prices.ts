@@ -19,6 +19,7 @@ import { extrasIn, HAS_EXTRAS, TIER, UNLISTED } from './extras.ts';
 import { providerId } from './read-usage.ts';
 import { isFinal, UNFINISHED } from './unfinished.ts';
 import type { PricePackage, Units } from './usage-shape.ts';
+import { costWithoutTokens } from './without-tokens.ts';
 
 const MODELS_MAX = 10_000;
 /** The unit of OpenAI's 12-hour cache writes, which `cache_write_tokens` includes. */
@@ -151,18 +152,30 @@ export class Prices {
     let [micros, isWhole] = [0, true];
     for (const pass of passes.length > 0 ? passes : [null]) {
       const tariff = this.#tariffOf({ model: pass?.model || model, provider, tier }, stampMs);
-      const applied = tariff ?? ownTariff(CAUTIOUS_RATES, '');
-      const units = unitsOf(usage, pass);
-      const { rates } = applied;
-      const counts = withLifetime(units, ttlSeconds);
-      const isRare = pass !== null && hasRareRate(rates, counts);
-      const exact = isRare ? this.#packageMicros(rates, counts) : tokenMicros(rates, counts);
-      const known = (exact ?? tokenMicros(rates, counts)) + twelveHourSurcharge(rates, counts);
-      const isCovered = coversAll(applied, units, exact !== null);
-      micros += isCovered ? known : known * CAUTIOUS_EXTRA.times + CAUTIOUS_EXTRA.micros;
-      isWhole &&= tariff !== null && isCovered;
+      const cost = this.#costOfPass(tariff, unitsOf(usage, pass), { ttlSeconds, isPlain: !pass });
+      micros += cost.micros;
+      isWhole &&= cost.isWhole;
     }
     return { nanos: Math.round(micros * 1000 * count), isWhole };
+  }
+
+  /** `isPlain`: the call has only its own counts of tokens. */
+  #costOfPass(
+    tariff: Tariff | null,
+    units: Units,
+    { ttlSeconds, isPlain }: { ttlSeconds: number; isPlain: boolean },
+  ): { micros: number; isWhole: boolean } {
+    const applied = tariff ?? ownTariff(CAUTIOUS_RATES, '');
+    const { rates } = applied;
+    const other = costWithoutTokens(units, rates);
+    if (other !== null) return areZero(rates) ? { micros: 0, isWhole: true } : other;
+    const counts = withLifetime(units, ttlSeconds);
+    const isRare = !isPlain && hasRareRate(rates, counts);
+    const exact = isRare ? this.#packageMicros(rates, counts) : tokenMicros(rates, counts);
+    const known = (exact ?? tokenMicros(rates, counts)) + twelveHourSurcharge(rates, counts);
+    if (coversAll(applied, units, exact !== null))
+      return { micros: known, isWhole: tariff !== null };
+    return { micros: known * CAUTIOUS_EXTRA.times + CAUTIOUS_EXTRA.micros, isWhole: false };
   }
 
   /** The product's rates at the time `ms`; null if it had no known price then. */
@@ -181,8 +194,9 @@ export class Prices {
   }
 
   /** The cost in millionths of a dollar, by genai-prices. Null if that cannot apply the rates. */
-  #packageMicros({ cache_write_12h_mtok: _, ...rates }: Rates, units: Units): number | null {
-    // Remove our own units, because genai-prices warns of those that it does not know.
+  #packageMicros(given: Rates, units: Units): number | null {
+    // Remove our own rates and units, because genai-prices warns of those that it does not know.
+    const { cache_write_12h_mtok: _, characters_kcount: __, images_kcount: ___, ...rates } = given;
     const counts = { ...units };
     for (const flag of [HAS_EXTRAS, TIER, UNLISTED, UNFINISHED, TWELVE_HOURS]) delete counts[flag];
     const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];

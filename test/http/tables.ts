@@ -142,5 +142,5 @@ export async function startApi({
   /** Defines a test that plays its rows on the context `id`. */
   const table = (id: string, name: string) => (rows: string) =>
     test(name, () => play(app, id, rows));
-  return { app, node, table };
+  return { app, node, bill, table };
 }

@@ -84,7 +84,7 @@ function priceAdvice(models: readonly string[]): string {
   if (first === undefined) return '';
   const { input_mtok: input, output_mtok: output } = CAUTIOUS_RATES;
   const entry = JSON.stringify({ [first]: { input_mtok: 0, output_mtok: 0 } });
-  return ` Calls of ${models.join(', ')} have no price, so they count at a cautious one: for an unknown model, $${input} per million input tokens and $${output} for output. Set the price in FASTPACA_PRICES_FILE, such as ${entry} for a free model.`;
+  return ` Calls of ${models.join(', ')} have no price, so they count at a cautious one: for an unknown model, $${input} per million input tokens and $${output} for output. Speech, images and transcripts have cautious prices too. Set the price in FASTPACA_PRICES_FILE, such as ${entry} for a free model.`;
 }
 
 async function isFree(call: Call, { bill, gateway }: ApiRouteDeps): Promise<boolean> {

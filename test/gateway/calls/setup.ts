@@ -1,6 +1,7 @@
 /** A store whose gateway calls the scripted model. */
 import { after } from 'node:test';
 import OpenAI from 'openai';
+import type { OwnPrices } from '../../../src/config/prices-file.ts';
 import { Gateway, type GatewayOptions } from '../../../src/gateway/gateway.ts';
 import { UnbilledCalls } from '../../../src/models/unbilled-calls.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
@@ -51,6 +52,7 @@ export async function serveGateway(
 
 export async function startGateway({
   env = {},
+  prices = new Map() as OwnPrices,
   timeoutMs = 60_000,
   callsMax = 100,
   upstream = '',
@@ -63,8 +65,9 @@ export async function startGateway({
   const counted: CountedCall[] = [];
   const metrics = { modelCalled: (each: CountedCall) => void counted.push(each) };
   const logger = { warn() {}, info() {}, error() {} };
-  const { app, node } = await startApi({
+  const { app, node, bill } = await startApi({
     env,
+    prices,
     gatewayOver: (store) =>
       new Gateway({
         store,
@@ -82,6 +85,7 @@ export async function startGateway({
     model,
     url,
     node,
+    bill,
     counted,
     /** `id` null: the base URL without a context. */
     client: (id: string | null, options = {}) =>

@@ -133,7 +133,7 @@ test('an upload needs its boundary, and a call that takes one', async () => {
   assert.equal((await send('POST', '/v1/embeddings', form)).status, 415);
 });
 
-test('a binary answer reaches the program as it came, and has no bill', async () => {
+test('a binary answer reaches the program as it came, and is on the bill', async () => {
   const sound = Buffer.from([0x7b, 0xff, 0x22, 0, 0xfb]);
   upstream.next.push((out) => out.writeHead(200, { 'content-type': 'audio/mpeg' }).end(sound));
   const { calls } = await billed(async () => {
@@ -141,7 +141,7 @@ test('a binary answer reaches the program as it came, and has no bill', async ()
     assert.equal(answer.headers.get('content-type'), 'audio/mpeg');
     assert.deepEqual(Buffer.from(await answer.arrayBuffer()), sound);
   });
-  assert.equal(calls, 0);
+  assert.equal(calls, 1);
 });
 
 test('a stream is passed on as it comes, and billed by its last usage', async () => {
@@ -159,7 +159,7 @@ test('a stream is passed on as it comes, and billed by its last usage', async ()
   assert.deepEqual(bill, { calls: 1, input: 7, usd: 0.5 });
 });
 
-test('only an answer with a usage or a charge is billed', async () => {
+test('an answer is billed by its usage or its charge', async () => {
   const cost = (usd: string) => ({ 'x-litellm-response-cost': usd });
   const listed = { model: 'gpt-4o', usage: { input_tokens: 1000, output_tokens: 0 } };
   const rows = [
