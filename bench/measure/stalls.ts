@@ -1,10 +1,12 @@
 /** A node's state machine over real storage, which measures the event loop's work for a command. */
 import assert from 'node:assert/strict';
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { POSTPONED } from '../../raft/ports.ts';
 import { EntryType, type Entry } from '../../raft/types.ts';
 import type { Reply, Rows, Write } from '../../src/contexts/index.ts';
+import { UNWRITTEN_BYTES_MAX } from '../../src/replication/long-commands.ts';
 import { Machine, type StateRows } from '../../src/replication/machine.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { confOf } from '../../test/storage/stores.ts';
@@ -13,7 +15,9 @@ import { GROUP, type Store } from '../../test/support/largest/index.ts';
 export interface Stall {
   readonly cpuMs: number;
   readonly commandBytes: number;
-  /** The most memory in use beside the command itself; 0 if it reads too little to be sampled. */
+  /** Until the command is applied, with the waits for the worker thread and the disk. */
+  readonly totalMs: number;
+  /** The most memory of the main thread beside the command itself; 0 if it reads too little to be sampled. */
   readonly heldBytes: number;
 }
 
@@ -40,20 +44,20 @@ function usedBytes(): number {
 
 /** Clock and memory of one command. Its clock stands still during the benchmark's own work. */
 class Meter {
+  excludedMs = 0;
   #mostBytes = 0;
-  #excludedMs = 0;
   #unsampledBytes = 0;
 
   async time(work: () => unknown): Promise<number> {
-    const startMs = cpuMs() - this.#excludedMs;
+    const startMs = cpuMs() - this.excludedMs;
     await work();
-    return cpuMs() - this.#excludedMs - startMs;
+    return cpuMs() - this.excludedMs - startMs;
   }
 
   exclude(work: () => void): void {
     const startMs = cpuMs();
     work();
-    this.#excludedMs += cpuMs() - startMs;
+    this.excludedMs += cpuMs() - startMs;
   }
 
   note(row: Uint8Array | null | undefined): void {
@@ -73,7 +77,7 @@ class Meter {
 
 export class MeasuredMachine implements Store {
   /** Of the command that was measured last. */
-  stall: Stall = { cpuMs: 0, commandBytes: 0, heldBytes: 0 };
+  stall: Stall = { cpuMs: 0, totalMs: 0, commandBytes: 0, heldBytes: 0 };
   readonly #storage: Storage;
   readonly #machine: Machine;
   #meter: Meter | null = null;
@@ -93,14 +97,14 @@ export class MeasuredMachine implements Store {
         this.#meter?.note(row);
         return row;
       },
-      put: (group, write) => {
-        this.#meter?.note(write.value);
-        if (this.#meter === null) this.#keepOriginal(write);
-        else this.#meter.exclude(() => this.#keepOriginal(write));
-        storage.put(group, write);
+      put: (group, write) => storage.put(group, this.#noted(write)),
+      putAhead: (group, write) => storage.putAhead(group, this.#noted(write)),
+      get pendingBytes() {
+        return storage.pendingBytes;
       },
     };
     this.#machine = new Machine(watched, (_, reason) => assert.fail(reason));
+    this.#machine.subscribe({ workerFailed: (_, error) => assert.ifError(error) });
   }
 
   static async open(directory: string): Promise<MeasuredMachine> {
@@ -110,8 +114,9 @@ export class MeasuredMachine implements Store {
     return new MeasuredMachine(storage);
   }
 
-  close(): Promise<void> {
-    return this.#storage.close();
+  async close(): Promise<void> {
+    await this.#machine.close();
+    await this.#storage.close();
   }
 
   get rows(): Rows {
@@ -119,36 +124,39 @@ export class MeasuredMachine implements Store {
   }
 
   apply(data: Uint8Array): Reply {
-    return this.#apply(this.#entryOf(data));
+    return this.#applied(this.#machine.apply(GROUP, this.#entryOf(data)));
   }
 
   /**
-   * A node makes the command in one turn of its event loop, and its leader may try it in another.
-   * Further turns decode it and load its rows. Applying and writing may share one, so they count
-   * together.
+   * A node makes the command in one turn of its event loop, and its leader may try it in others.
+   * Further turns decode it, load its rows, and serve the worker thread. Applying and writing may
+   * share one, so they count together.
    */
   async measure(encode: () => Uint8Array): Promise<Reply> {
+    const machine = this.#machine;
     await this.#flush();
-    this.#machine.restored(GROUP);
+    machine.restored(GROUP);
     const meter = new Meter();
     this.#meter = meter;
+    const startMs = performance.now();
     let data: Uint8Array = new Uint8Array();
-    let reply: Reply | undefined;
     const makingMs = await meter.time(() => (data = encode()));
-    this.#machine.restored(GROUP);
-    const tryingMs = await meter.time(() => this.#machine.screen(GROUP, data));
-    this.#machine.restored(GROUP);
+    machine.restored(GROUP);
+    const tryingMs = await this.#longestTurn(meter, async () => machine.screen(GROUP, data));
+    machine.restored(GROUP);
     const entry = this.#entryOf(data);
-    const loadingMs = await this.#prepare(entry, meter);
-    const applyingMs = await meter.time(async () => {
-      reply = this.#apply(entry);
-      await this.#flush();
+    const loadingMs = await this.#longestTurn(meter, () => {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      return machine.prepare(GROUP, entry, resolve) ? Promise.resolve() : promise;
     });
+    const { reply, applyingMs } = await this.#applyAndWrite(entry, meter);
+    const totalMs = performance.now() - startMs - meter.excludedMs;
     this.#meter = null;
-    this.#machine.restored(GROUP);
+    machine.restored(GROUP);
     const longestMs = Math.max(makingMs, tryingMs, loadingMs, applyingMs);
-    this.stall = { cpuMs: longestMs, commandBytes: data.length, heldBytes: meter.heldBytes() };
-    return reply ?? assert.fail();
+    const sizes = { commandBytes: data.length, heldBytes: meter.heldBytes() };
+    this.stall = { cpuMs: longestMs, totalMs, ...sizes };
+    return reply;
   }
 
   checkpoint(): void {
@@ -163,13 +171,42 @@ export class MeasuredMachine implements Store {
     await this.#flush();
   }
 
-  /** Returns the longest turn of the event loop until the entry can be applied. */
-  async #prepare(entry: Entry, meter: Meter): Promise<number> {
-    const state = { isReady: false };
-    const ready = (): void => void (state.isReady = true);
-    let longestMs = await meter.time(() => this.#machine.prepare(GROUP, entry, ready) && ready());
-    while (!state.isReady) longestMs = Math.max(longestMs, await meter.time(nextTurn));
+  async #applyAndWrite(entry: Entry, meter: Meter): Promise<{ reply: Reply; applyingMs: number }> {
+    for (let applyingMs = 0; ;) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      let reply: Reply | undefined;
+      const turnMs = await meter.time(async () => {
+        const result = this.#machine.apply(GROUP, entry, resolve);
+        if (result === POSTPONED) return;
+        reply = this.#applied(result);
+        await this.#flush();
+      });
+      applyingMs = Math.max(applyingMs, turnMs);
+      if (reply !== undefined) return { reply, applyingMs };
+      applyingMs = Math.max(applyingMs, await this.#longestTurn(meter, () => promise));
+    }
+  }
+
+  /** The longest turn of the event loop until `work` ends. Writes the largest batches that occur. */
+  async #longestTurn(meter: Meter, work: () => Promise<unknown>): Promise<number> {
+    const state = { isDone: false };
+    let working: Promise<unknown> | undefined;
+    let longestMs = await meter.time(() => {
+      working = work().finally(() => (state.isDone = true));
+    });
+    while (!state.isDone) {
+      const isFull = this.#storage.pendingBytes >= UNWRITTEN_BYTES_MAX;
+      longestMs = Math.max(longestMs, await meter.time(() => (isFull ? this.#flush() : sleep(1))));
+    }
+    await working;
     return longestMs;
+  }
+
+  #noted(write: Write): Write {
+    this.#meter?.note(write.value);
+    if (this.#meter === null) this.#keepOriginal(write);
+    else this.#meter.exclude(() => this.#keepOriginal(write));
+    return write;
   }
 
   #keepOriginal({ table, context, key }: Write): void {
@@ -183,11 +220,10 @@ export class MeasuredMachine implements Store {
     return { term: 1, index: ++this.#index, type: EntryType.normal, data };
   }
 
-  #apply(entry: Entry): Reply {
-    const reply = this.#machine.apply(GROUP, entry) ?? assert.fail();
+  #applied(reply: Reply | null): Reply {
     // There is no log, and storage refuses an index beyond its end.
     this.#storage.setApplied(GROUP, { index: 1, term: 1, conf: null });
-    return reply;
+    return reply ?? assert.fail();
   }
 
   #flush(): Promise<void> {

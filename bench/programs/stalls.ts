@@ -4,19 +4,24 @@
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { build, CASES, play, type NamedCase } from '../../test/support/largest/index.ts';
+import { build, CASES, LARGEST_APPEND, play } from '../../test/support/largest/index.ts';
+import type { NamedCase } from '../../test/support/largest/index.ts';
 import { atLeast, flag, listOf, optional, positive } from '../flags.ts';
 import { MeasuredMachine, type Stall } from '../measure/stalls.ts';
 import { refuse, startProgram, temporary } from '../program.ts';
 import { figure, tableOf } from '../report/table.ts';
+
+/** The manual's bound. A slower machine is judged by its plain append of the largest size. */
+const STALL_MS_MAX = 500;
 
 const { messages, share, only } = startProgram('stalls', {
   messages: flag(listOf(atLeast(100)), '100,100000', 'lengths of the conversations'),
   share: flag(positive, '1', 'share of each limit that the commands use'),
   only: optional((text) => new RegExp(text), 'regular expression for the titles of the cases'),
 });
-const cases = CASES.filter(({ title }) => only?.test(title) ?? true);
-if (cases.length === 0) refuse('--only matches no case');
+const chosen = CASES.filter(({ title }) => only?.test(title) ?? true);
+if (chosen.length === 0) refuse('--only matches no case');
+const cases = [...new Set([LARGEST_APPEND, ...chosen])];
 if (messages.some((length) => length % 4 !== 0)) refuse('--messages must be multiples of 4');
 if (share > 1) refuse('--share must be at most 1');
 
@@ -44,7 +49,8 @@ for (const length of messages) {
       const { stall } = machine;
       measurements.push({ ...stall, one, length });
       const sizes = `${figure(mib(stall.commandBytes))} MiB, holds ${figure(mib(stall.heldBytes))}`;
-      console.error(`${figure(stall.cpuMs)} ms, ${sizes}; ${length} messages; ${one.title}`);
+      const took = `${figure(stall.cpuMs)} of ${figure(stall.totalMs)} ms`;
+      console.error(`${took}, ${sizes}; ${length} messages; ${one.title}`);
       await machine.reset();
     }
     await machine.close();
@@ -69,3 +75,10 @@ const types = [...new Set(cases.map(({ type }) => type))];
 const rows = types.map((type) => rowOf(`\`${type}\``, byType.get(type) ?? []));
 const head = ['Command', ...lengths, 'Most memory, MiB', 'Its longest case'];
 console.log(tableOf(head, [...rows, rowOf('All commands', measurements)]));
+
+const baselineMs = longest(measurements.filter(({ one }) => one === LARGEST_APPEND))?.cpuMs ?? 0;
+const over = measurements.filter(({ cpuMs }) => cpuMs > Math.max(STALL_MS_MAX, baselineMs));
+console.log(`\nA plain append of the largest size stalls for ${figure(baselineMs)} ms.`);
+console.log(`Cases above both that and ${STALL_MS_MAX} ms: ${over.length}`);
+for (const { cpuMs, length, one } of over)
+  console.log(`- ${figure(cpuMs)} ms; ${length} messages; ${one.title}`);

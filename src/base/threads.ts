@@ -78,11 +78,11 @@ export class ServiceThread<Request, Value> {
   }
 }
 
-/** Handles the requests of a ServiceThread in order. Call it in the worker. */
-export function serveRequests<Request, Value>(handle: (request: Request) => Promise<{ readonly value: Value; readonly transfer: readonly Transferable[] }>): void {
+/** Handles the requests of a ServiceThread in order. Call it in the worker. Unless `isUrgent`, the main thread goes first. */
+export function serveRequests<Request, Value>(handle: (request: Request) => Promise<{ readonly value: Value; readonly transfer: readonly Transferable[] }>, { isUrgent = false } = {}): void {
   const port = parentPort;
   if (port === null) throw new Error('this program runs only as a worker thread');
-  lowerPriority();
+  if (!isUrgent) lowerPriority();
   let queue: Promise<void> = Promise.resolve();
   port.on('message', (request: Request) => {
     // Exactly one answer per request, also if the value cannot be sent.

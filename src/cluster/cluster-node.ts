@@ -151,6 +151,7 @@ export class ClusterNode {
     });
     // The host advances its applied index only after the machine returns.
     this.machine.subscribe({ cooled: (group) => this.cooledIndexes.set(group, this.host.applied(group) + 1) });
+    this.machine.subscribe({ workerFailed: (group, error) => logger.error({ type: 'worker_failed', group, err: error }, 'worker thread failed at a long command') });
     this.topologyMachine = new TopologyMachine(storage, (topology) => this.membership.update(topology));
     this.sender = new SnapshotSender(storage, () => performance.now());
     this.receiver = new SnapshotReceiver({ storage, logger, address: (name) => this.view.address(name), dialer: this.dialer });
@@ -161,7 +162,7 @@ export class ClusterNode {
       isReadOnly: (group) => this.isReadOnly(group),
       placement: () => this.view.table,
       lagOf: (name) => causeOf(name === identity.name ? this.judge.lag : this.statuses.last(name)?.lag),
-      screen: (group, command, fences) => this.machine.screen(group, command, fences),
+      screen: (group, command, screening) => this.machine.screen(group, command, screening),
       onApplied: (ms) => metrics.commitDuration.observe(ms),
       traces,
       now: () => this.clock.now(),
@@ -530,7 +531,7 @@ export class ClusterNode {
 export function byGroup(topology: StateMachine, contexts: Machine): StateMachine {
   const of = (group: GroupId): StateMachine => (group === TOPOLOGY_GROUP ? topology : contexts);
   return {
-    apply: (group, entry) => of(group).apply(group, entry),
+    apply: (group, entry, ready) => of(group).apply(group, entry, ready),
     prepare: (group, entry, ready) => group === TOPOLOGY_GROUP || contexts.prepare(group, entry, ready),
     bytesOf: (entry) => contexts.bytesOf(entry),
     restored: (group, meta) => of(group).restored(group, meta),

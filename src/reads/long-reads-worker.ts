@@ -1,24 +1,18 @@
-/**
- * Worker thread of long-reads.ts. It runs reads over rows of the main thread: it sends a question and sleeps until the
- * answer has arrived, which makes the rows available to synchronous code.
- */
-import { receiveMessageOnPort, type MessagePort } from 'node:worker_threads';
+/** Worker thread of long-reads.ts. It runs reads over rows of the main thread. */
 import type { ArchivedMessage, ArchiveSource } from '../../archiver/index.ts';
 import { decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { callMainThread, type CallChannel } from '../base/blocking-calls.ts';
 import { serveRequests } from '../base/threads.ts';
 import type { ReadResult, ReadVerb } from '../queries/index.ts';
 import { RenderCache } from './render-cache.ts';
 import { read } from './replica-reads.ts';
 
-export interface LongRead {
+export interface LongRead extends CallChannel {
   readonly id: string;
   readonly verb: ReadVerb;
   /** Settings and header at the start of the read, which shows the context as it was then. */
   readonly config: Uint8Array;
   readonly header: Uint8Array;
-  readonly port: MessagePort;
-  /** Set to 1 by the main thread once an answer is sent. */
-  readonly signal: Int32Array;
 }
 
 export type LongAnswer = Omit<ReadResult, 'body'> & { readonly body: Uint8Array };
@@ -32,11 +26,7 @@ interface Questions {
 }
 
 export type Question = { [Name in keyof Questions]: { readonly name: Name } & Questions[Name]['ask'] }[keyof Questions];
-/** `failed`: the main thread has the error. */
-export type Answer = { readonly value: Questions[keyof Questions]['answer'] } | { readonly failed: true };
-
-/** The main thread answers within milliseconds; this only ends a read that a bug has stopped. */
-const ANSWER_TIMEOUT_MS = 60_000;
+export type Answer = Questions[keyof Questions]['answer'];
 
 class RemoteRows implements Rows, ArchiveSource {
   private readonly request: LongRead;
@@ -89,16 +79,7 @@ class RemoteRows implements Rows, ArchiveSource {
   }
 
   private ask<Name extends keyof Questions>(name: Name, question: Questions[Name]['ask']): Questions[Name]['answer'] {
-    const { port, signal } = this.request;
-    Atomics.store(signal, 0, 0);
-    port.postMessage({ name, ...question });
-    // The wakeup for the previous answer may arrive only now, if the main thread was preempted before it.
-    while (Atomics.load(signal, 0) === 0) {
-      if (Atomics.wait(signal, 0, 0, ANSWER_TIMEOUT_MS) === 'timed-out') throw new Error('the main thread does not serve rows');
-    }
-    const answer = receiveMessageOnPort(port)?.message as Answer | undefined;
-    if (answer === undefined || 'failed' in answer) throw new Error('the rows could not be read');
-    return answer.value;
+    return callMainThread(this.request, { name, ...question }) as Questions[Name]['answer'];
   }
 }
 

@@ -31,7 +31,7 @@ const ROUNDS_MAX = 8;
 type Chunk = Awaited<ReturnType<SnapshotSender['answer']>>;
 
 interface GroupBackupsOptions extends Pick<CopySource, 'cold' | 'images'> {
-  readonly storage: Pick<Storage, 'isPurgeHeldUp'>;
+  readonly storage: Pick<Storage, 'isPurgeHeldUp' | 'hasRowsAhead'>;
   readonly sender: SnapshotSender;
   readonly router: Pick<Router, 'hosts' | 'readsHere' | 'barrier'>;
   readonly appliedIndex: (group: GroupId) => number;
@@ -108,6 +108,8 @@ export class GroupBackups {
 
   async #firstChunk(group: GroupId, index: number | null): Promise<Chunk> {
     if (index === null) throw gone();
+    // The snapshot opens in this turn.
+    if (this.#options.storage.hasRowsAhead(group)) throw new ApiError('overloaded', 'A large write in this group goes first. Retry.');
     const first = await this.#options.sender.answer(group, '', '');
     if (first.status === 429) throw new ApiError('overloaded', 'This node sends too many snapshots now. Retry.');
     // The replica may have been replaced by a new one, which is empty.

@@ -139,6 +139,13 @@ export class ContextCache extends LruCache<CachedContext> {
     else if (isOfCalls(write.table)) this.get(write.context)?.keepRecent(write.table, write);
   }
 
+  /** Drops the messages that a command has added to the heads, although it stores none. */
+  abandoned(context: string): void {
+    const entry = this.entry(context);
+    entry.heads?.dropAfter(entry.header?.lastSeq ?? 0);
+    this.set(context, entry);
+  }
+
   /** Takes the result of a command on `context` into the cache. */
   applied(context: string, { header, headers, config, writes }: Outcome): void {
     for (const [other, changed] of headers ?? []) {
@@ -155,9 +162,8 @@ export class ContextCache extends LruCache<CachedContext> {
       if (table === 'keyed' || table === 'keyedRing') entry.keyRows?.delete(key);
     }
     if (header === null) {
-      entry.heads?.dropAfter(entry.header?.lastSeq ?? 0);
       if (writes.some(({ table, value }) => table === 'header' && value === null)) this.delete(context);
-      else this.set(context, entry);
+      else this.abandoned(context);
       return;
     }
     if (isCold(header) || isCold(entry.header)) {

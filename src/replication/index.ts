@@ -12,4 +12,5 @@ export type { SavedPage } from './image-copy.ts';
 export { Machine } from './machine.ts';
 export type { Urgency } from './proposal-codec.ts';
 export { Router } from './router.ts';
+export { batchOf, meteredRows, TooLong } from './served-rows.ts';
 export { mountSnapshots, SnapshotReceiver, SnapshotSender } from './snapshots.ts';

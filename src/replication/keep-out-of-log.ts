@@ -20,6 +20,13 @@ import {
   type Rows,
 } from '../contexts/index.ts';
 import { unpackCommand } from '../ingest/index.ts';
+import { meteredRows, TooLong } from './served-rows.ts';
+
+interface Screening {
+  /** The fences in the log that are not applied yet. */
+  readonly proposed?: readonly Fence[];
+  readonly costMax?: number;
+}
 
 /** The fence that a stamped command will set; else null. */
 export function fenceIn(data: Uint8Array): Fence | null {
@@ -30,12 +37,12 @@ export function fenceIn(data: Uint8Array): Fence | null {
 
 /**
  * The reply to a command that may have erased content and would write nothing; else null.
- * `proposed`: the fences in the log that are not applied yet.
+ * Throws TooLong if the trial costs more than `costMax`.
  */
 export function screen(
   stored: Rows,
   data: Uint8Array,
-  proposed: readonly Fence[] = [],
+  { proposed = [], costMax = Number.MAX_SAFE_INTEGER }: Screening = {},
 ): Reply | null {
   const plain = unpackCommand(data);
   if (plain === null) return null;
@@ -51,14 +58,20 @@ export function screen(
   const isSuspect = isCopy ? header?.status !== 'copying' : mayHaveHadErasure(header);
   const command = isSuspect ? decodeCommand(plain) : null;
   if (command === null || (header === undefined && creates(command))) return null;
-  // Hide the cache of heads from the trial run, because it would keep the command's messages.
+  if (plain.length > costMax) throw new TooLong();
+  // The trial gets no cache of heads, because that would keep the command's messages.
   const rows: Rows = {
-    header: (id) => stored.header(id),
-    config: (id) => stored.config(id),
-    get: (table, id, key) => stored.get(table, id, key),
+    ...meteredRows(stored, costMax - plain.length),
     ids: (id) => stored.ids?.(id),
   };
-  const { reply, writes } = apply(rows, stampOf(data), command, formatOf(data));
+  return replyToTrial(type, apply(rows, stampOf(data), command, formatOf(data)));
+}
+
+/** Null if the command belongs into the log. */
+export function replyToTrial(
+  type: Command['type'] | undefined,
+  { reply, writes }: { readonly reply: Reply; readonly writes: readonly unknown[] },
+): Reply | null {
   // A `draft_open` that writes nothing must still be logged, because its entry renews the draft.
   return writes.length > 0 || (type === 'draft_open' && reply.ok) ? null : reply;
 }

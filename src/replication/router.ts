@@ -37,8 +37,11 @@ interface RouterOptions {
   readonly placement: () => Placement | null;
   /** The cause for which a node lags behind its peers now (cluster/lag.ts); else null. Absent: no node lags. */
   readonly lagOf?: (node: NodeId) => string | null;
-  /** The reply to a command that must stay out of the log, by the applied state and the fences that follow it; else null. */
-  readonly screen?: (group: GroupId, command: Uint8Array, fences?: readonly Fence[]) => unknown;
+  /**
+   * The reply to a command that must stay out of the log, by the applied state and the fences that follow it; else null.
+   * A long trial returns a promise of that, which never rejects. `isTried`: the command has just passed such a trial.
+   */
+  readonly screen?: (group: GroupId, command: Uint8Array, screening: { proposed: readonly Fence[]; isTried: boolean }) => unknown;
   /** Milliseconds from a proposal on its leader, here, until it was applied here. */
   readonly onApplied?: (ms: number) => void;
   readonly traces?: OtlpTraces | null;
@@ -264,7 +267,7 @@ export class Router {
   }
 
   /** `isCurrent`: the applied state has every write that was acknowledged before the proposal. */
-  private proposeHere(proposal: Proposal, done: (outcome: Outcome) => void, isCurrent = false): void {
+  private proposeHere(proposal: Proposal, done: (outcome: Outcome) => void, { isCurrent = false, isTried = false } = {}): void {
     const { group, urgency, trace } = proposal;
     let { command } = proposal;
     // A follower sends the caller on, whatever its own disk is like.
@@ -277,10 +280,13 @@ export class Router {
       setStamp(command, this.options.now());
       // The host would take it if this replica wins an election in this turn, and nothing would have screened it.
       if (!this.host.isLeader(group)) return done({ status: 'not_applied', reason: 'not_leader', leaderNode: this.leaderNode(group) });
-      const reply = this.options.screen?.(group, command, this.fences.get(group)) ?? null;
-      if (reply !== null && isCurrent) return done({ status: 'applied', reply });
+      const repeatWhenCurrent = (): void => this.host.readIndex(group, (index) => (index >= 0 ? this.proposeHere(proposal, done, { isCurrent: true }) : done({ status: 'not_applied', reason: 'no_leader', leaderNode: null })));
+      const keepOut = (reply: unknown): void => (isCurrent ? done({ status: 'applied', reply }) : repeatWhenCurrent());
+      const screened = this.options.screen?.(group, command, { proposed: this.fences.get(group) ?? [], isTried }) ?? null;
+      if (screened instanceof Promise) return void screened.then((reply) => (reply === null ? this.proposeHere(proposal, done, { isTried: true }) : keepOut(reply)));
+      if (screened !== null) return keepOut(screened);
       // The entries of an earlier leader may have a fence or a purge.
-      if (reply !== null || (!isCurrent && !this.host.hasAppliedTerm(group))) return this.host.readIndex(group, (index) => (index >= 0 ? this.proposeHere(proposal, done, true) : done({ status: 'not_applied', reason: 'no_leader', leaderNode: null })));
+      if (!isCurrent && !this.host.hasAppliedTerm(group)) return repeatWhenCurrent();
     }
     const span = trace === null ? null : (this.options.traces?.lead(group, trace) ?? null);
     const started = performance.now();

@@ -117,9 +117,9 @@ export class OtlpTraces {
 
   /** Wraps `apply` to measure it. */
   timed(apply: StateMachine['apply']): StateMachine['apply'] {
-    return (group, entry) => {
+    return (group, entry, ready) => {
       this.applyStarted = nowMs();
-      const reply = apply(group, entry);
+      const reply = apply(group, entry, ready);
       this.applyEnded = nowMs();
       return reply;
     };

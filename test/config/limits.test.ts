@@ -11,7 +11,7 @@ import { ServiceThread } from '../../src/base/threads.ts';
 import { Listing } from '../../src/catalog/index.ts';
 import { LongReads } from '../../src/reads/index.ts';
 import { Search } from '../../src/search/index.ts';
-import { TooLong } from '../../src/reads/long-reads.ts';
+import { TooLong } from '../../src/replication/index.ts';
 import { startApp } from '../support/http-double.ts';
 
 const [KiB, MiB] = [1024, 1024 * 1024];

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { HostOptions, ProposeOutcome } from '../../raft/host.ts';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
-import type { HostPorts } from '../../raft/ports.ts';
+import { POSTPONED, type HostPorts } from '../../raft/ports.ts';
 import type { ConfState, Entry, Message, NodeId } from '../../raft/types.ts';
 import { ConfChangeType, EntryType, MessageType } from '../../raft/types.ts';
 import { decodeFrame, FrameWriter } from '../../raft/wire.ts';
@@ -23,6 +23,8 @@ class Bench {
   readonly storage: MemoryStorage<null>;
   readonly host: RaftHost;
   readonly applied: string[] = [];
+  /** Entries that the machine postpones, with their `ready`. */
+  readonly long = new Map<string, (() => void) | null>();
   readonly confs: ConfState[] = [];
   readonly fatals: Error[] = [];
   readonly sent: { to: NodeId; message: Message }[] = [];
@@ -57,8 +59,12 @@ class Bench {
         bufferedBytes: () => this.buffered,
       },
       machine: {
-        apply: (_group, entry) => {
+        apply: (_group, entry, ready) => {
           this.poison?.();
+          if (this.long.get(text(entry.data)) === null) {
+            this.long.set(text(entry.data), ready);
+            return POSTPONED;
+          }
           this.applied.push(text(entry.data));
           return `did ${text(entry.data)}`;
         },
@@ -359,6 +365,17 @@ describe('host: persist, send, apply', () => {
     assert.deepEqual(bench.applied, ['e2', 'e2']);
     assert.equal(bench.status().applied, 2);
     bench.slow.get('e3')?.();
+    bench.settle();
+    assert.deepEqual(bench.applied, ['e2', 'e2', 'e3', 'e4']);
+  });
+
+  it('a postponed entry holds up only its group, and is applied once', () => {
+    const bench = new Bench(THREE, {}, undefined, [GROUP, GROUP + 1]);
+    bench.long.set('e3', null);
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2), entry(3, 2), entry(4, 2)], commit: 4 });
+    bench.deliver(2, { term: 2, index: 1, logTerm: 1, entries: [entry(2, 2)], commit: 2 }, GROUP + 1);
+    assert.deepEqual([bench.applied, bench.status().applied], [['e2', 'e2'], 2]);
+    bench.long.get('e3')?.();
     bench.settle();
     assert.deepEqual(bench.applied, ['e2', 'e2', 'e3', 'e4']);
   });

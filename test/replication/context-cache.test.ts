@@ -16,7 +16,7 @@ const CONTEXTS = ['a', 'b', 'c', 'd', ...Array.from({ length: 36 }, (_, i) => `e
 
 function machineWith(bytesMax?: number): { readonly storage: MemoryStorage; readonly machine: Machine; readonly run: (command: Command) => unknown } {
   const storage = new MemoryStorage();
-  const machine = new Machine(storage, (_, reason) => assert.fail(reason), new ContextCache(bytesMax));
+  const machine = new Machine(storage, (_, reason) => assert.fail(reason), { cache: new ContextCache(bytesMax) });
   const run = (command: Command): unknown => machine.apply(groupOf(command.context), { term: 1, index: 1, type: EntryType.normal, data: Buffer.from(encodeCommand(command, COMMAND_FORMAT)) });
   return { storage, machine, run };
 }

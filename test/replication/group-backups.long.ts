@@ -5,6 +5,7 @@ import { buffer } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { buildConnector } from 'undici';
 import { ArchiveReads } from '../../archiver/index.ts';
+import { EntryType } from '../../raft/types.ts';
 import { GroupBackups, SnapshotSender } from '../../src/replication/index.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { until } from '../support/mesh.ts';
@@ -46,6 +47,20 @@ describe('streams of groups for backups', () => {
     assert.ok((await buffer(await open(0))).includes('acknowledged before'));
     mock.mockImplementation(async () => false);
     await assert.rejects(open(0), { code: 'raft_unavailable' });
+  });
+
+  it('never have only some rows of an entry', async () => {
+    const write = (...groups: Parameters<Storage['write']>[0]) => new Promise((resolve) => storage.write(groups, resolve));
+    const entries = [{ term: 1, index: 2, type: EntryType.normal, data: Buffer.from('edit') }];
+    await write({ group: 0, hardState: null, entries, snapshot: null, compactTo: 0 });
+    storage.putAhead(0, { table: 'former', context: 'c', key: 0, value: Buffer.from('copied ahead') });
+    await write();
+    await assert.rejects(open(0), { code: 'overloaded' });
+    await buffer(await open(1));
+    storage.setApplied(0, { index: 2, term: 1, conf: null });
+    await assert.rejects(open(0), { code: 'overloaded' });
+    await write();
+    assert.ok((await buffer(await open(0))).includes('copied ahead'));
   });
 
   it('are bounded: another one starts when one ends, read or not', async () => {

@@ -7,6 +7,7 @@ import { MemoryRows } from '../support/contexts-fixture.ts';
 export class MemoryStorage {
   readonly rows = new Map<string, Uint8Array>();
   reads = 0;
+  pendingBytes = 0;
 
   get(_group: number, table: Table, context: string, key: RowKey): Uint8Array | undefined {
     this.reads++;
@@ -16,6 +17,10 @@ export class MemoryStorage {
   put(_group: number, { table, context, key, value }: Write): void {
     if (value === null) this.rows.delete(`${table}|${context}|${key}`);
     else this.rows.set(`${table}|${context}|${key}`, Uint8Array.from(value));
+  }
+
+  putAhead(group: number, write: Write): void {
+    this.put(group, write);
   }
 
   async keys(

@@ -29,7 +29,7 @@ class Pair {
 
   constructor(cacheBytes?: number) {
     const cache = new ContextCache(cacheBytes);
-    this.machine = new Machine(this.storage, (_, reason) => assert.fail(reason), cache);
+    this.machine = new Machine(this.storage, (_, reason) => assert.fail(reason), { cache });
     this.run(put());
   }
 

@@ -1,6 +1,7 @@
 /** Retries and outcomes of a write, on a node that reaches the leader through a scripted network. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { RaftHost } from '../../raft/host.ts';
 import { COMMAND_FORMAT, encodeCommand, stampOf } from '../../src/contexts/index.ts';
 import { encodeOutcome, type Outcome } from '../../src/replication/proposal-codec.ts';
@@ -162,6 +163,22 @@ test('a command is answered without the log only by the state after a barrier', 
   state.screened = 'current';
   barriers.shift()?.(0);
   assert.deepEqual([await reply, entries], ['current', []]);
+});
+
+test('a command waits for its long trial, and is screened again before the log', async () => {
+  const { state, entries, barriers, write } = onHost({ screened: Promise.resolve(null) });
+  const refused = write();
+  state.screened = 'fenced';
+  await nextTurn();
+  state.screened = Promise.resolve('current');
+  barriers.shift()?.(0);
+  assert.deepEqual([await refused, entries], ['current', []]);
+  state.screened = Promise.resolve(null);
+  const accepted = write();
+  assert.equal(entries.length, 0);
+  state.screened = null;
+  await accepted;
+  assert.equal(entries.length, 1);
 });
 
 test('a read waits for a barrier that passes, and is false without a replica', async () => {

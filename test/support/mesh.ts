@@ -201,7 +201,7 @@ export class MeshNode {
       },
     );
     const timeoutMs = mesh.options.timeoutMs ?? 5000;
-    this.router = new Router(this.host, this.network, { self: name, timeoutMs, isReadOnly: () => this.isLowOnSpace, placement: () => mesh.topology, screen: (group, command, fences) => this.machine.screen(group, command, fences), now: mesh.options.now ?? Date.now });
+    this.router = new Router(this.host, this.network, { self: name, timeoutMs, isReadOnly: () => this.isLowOnSpace, placement: () => mesh.topology, screen: (group, command, screening) => this.machine.screen(group, command, screening), now: mesh.options.now ?? Date.now });
     this.store = new ContextService({
       now: mesh.options.now ?? Date.now,
       machine: this.machine,

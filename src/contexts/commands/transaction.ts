@@ -260,7 +260,7 @@ export class Transaction {
 
   write(writes: readonly Write[]): void {
     for (const write of writes) {
-      this.#log.add(write);
+      this.#log.add(this.stored.lighten?.(write) ?? write);
       if (write.table === 'message') this.#state.messageCount++;
     }
     this.#state.writeCount += writes.length;

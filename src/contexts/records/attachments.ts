@@ -105,9 +105,10 @@ export function referenceWrites(rows: Rows, { type, context }: Command, writes: 
   const isCopy = type === 'copy';
   /** New messages and replacements of each attachment, which are added to its row at once: it may list many already. */
   const found = new Map<string, { readonly seqs: number[]; readonly versions: number[] }>();
-  for (const { table, key, value } of writes) {
-    if ((table !== 'message' && table !== 'replacement') || value === null || typeof key !== 'number') continue;
-    for (const { sha } of findReferences(value)) {
+  for (const write of writes) {
+    const { table, key } = write;
+    if ((table !== 'message' && table !== 'replacement') || write.value === null || typeof key !== 'number') continue;
+    for (const { sha } of findReferences(write.value)) {
       const added = found.get(sha) ?? { seqs: [], versions: [] };
       if (table === 'message') added.seqs.push(key);
       else added.versions.push(Math.floor(key / REPLACEMENT_SPAN));

@@ -69,6 +69,8 @@ export interface Write {
   readonly key: RowKey;
   /** null deletes. */
   readonly value: Uint8Array | null;
+  /** Of a write from `Rows.lighten`: the row without its texts (decodeMessageHead). Its `value` is an expensive getter. */
+  readonly head?: Uint8Array;
 }
 
 /** A row of a backup. Its value may be a view of a larger buffer. */
@@ -115,6 +117,8 @@ export interface Rows {
   removalBlock?(context: string, block: number): readonly Removed[] | null;
   /** Cached index of the client's message ids. */
   ids?(context: string): IdIndex | undefined;
+  /** An equal write that takes less memory, for a transaction to keep. */
+  lighten?(write: Write): Write;
 }
 
 /** Finds messages by the client's ids (MessageIds in message-ids.ts). */

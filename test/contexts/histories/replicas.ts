@@ -185,6 +185,7 @@ export class Replicas {
 
   #screen(data: Uint8Array): void {
     const reply = inRelease(() => this.#old.machine.screen(GROUP, data));
+    assert.ok(!(reply instanceof Promise));
     // Only leaders of the release keep to a fence that is not final.
     if (reply?.ok === false && reply.code === 'write_fenced') return;
     this.#compare('the leader', (replica) => ({ reply: replica.machine.screen(GROUP, data) }));

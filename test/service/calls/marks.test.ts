@@ -19,6 +19,8 @@ function site() {
   const storage: ConstructorParameters<typeof Machine>[0] = {
     get: (group, ...row) => of(group).get(group, ...row),
     put: (group, write) => of(group).put(group, write),
+    putAhead: () => assert.fail('only a long command puts rows ahead'),
+    pendingBytes: 0,
     keys: (group, ...range) => of(group).keys(group, ...range),
     firstRows: () => assert.fail('only a load scans rows'),
     stateHash: () => 0,

@@ -1,4 +1,4 @@
-/** The conversations that the cases start from. Each has `Stage.length` messages. */
+/** The conversations that the cases start from. Each has `Stage.length` messages or more. */
 import { POLICY_LIMIT_MAX, type Policy } from '../../../src/contexts/index.ts';
 import { saveAgain, BUDGET_MAX, edit, fill, policyOf, prose } from './requests.ts';
 import { put, text, turnMessage, user, type Json } from './requests.ts';
@@ -70,7 +70,7 @@ export const ROOM: Conversation = {
   },
 };
 
-const SAVINGS = { cache: null, resultTokensMax: 0, mask: false, keepTools: [] };
+export const SAVINGS = { cache: null, resultTokensMax: 0, mask: false, keepTools: [] };
 const SKIPPING = { strategy: 'skip_parts', skipKinds: ['tool', 'reasoning'] } as const;
 
 function longestWindow(name: string, policy: Partial<Policy>): Conversation {

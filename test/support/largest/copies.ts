@@ -45,7 +45,7 @@ function forkSteps(stage: Stage, atSeq: number | null) {
   };
 }
 
-async function forks(stage: Stage, { atSeq, step }: Fork): Promise<void> {
+export async function forks(stage: Stage, { atSeq, step }: Fork): Promise<void> {
   const next = forkSteps(stage, atSeq ?? null);
   if (step === 'first') return stage.measure(next, { type: 'copy' });
   for (let command = next(); !command.isLast; command = next()) stage.run(command);
@@ -129,13 +129,13 @@ export const RESTORES: Case[] = [
   ),
 ];
 
-function ackOf(stage: Stage, context = CONTEXT): ArchiveAck {
+export function ackOf(stage: Stage, context = CONTEXT): ArchiveAck {
   const { lastSeq: upto, version, configRevision, costKeys } = stage.headerOf(context);
   const calls = costKeys && { calls: { upto: costKeys.end, end: costKeys.end } };
   return { context, upto, version, configRevision, ...calls };
 }
 
-function flushOf(acks: readonly ArchiveAck[], tailKeep = 0) {
+export function flushOf(acks: readonly ArchiveAck[], tailKeep = 0) {
   const rest = { position: POSITION, erasures: [], tailKeep, dropBefore: 0 };
   return { type: 'archive_ack', context: '', acks, ...rest } as const;
 }

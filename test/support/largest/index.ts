@@ -13,6 +13,7 @@ import * as messages from './messages.ts';
 import { largestMetadata, originOf, policyOf, put } from './requests.ts';
 import { on, Stage, type Case, type Conversation, type Fields } from './stage.ts';
 import type { Size, Store } from './stage.ts';
+import { STORED } from './stored.ts';
 
 export { CONTEXT, GROUP, Stage } from './stage.ts';
 export type { Case, Conversation, Size, Store } from './stage.ts';
@@ -132,17 +133,21 @@ export interface NamedCase extends Case {
 
 export const CASES: readonly NamedCase[] = Object.entries(LARGEST).flatMap(([type, cases]) => {
   assert.ok(cases.length > 0, `${type} has no case`);
-  return cases.map((one) => ({
+  return [...cases, ...(STORED[type as Command['type']] ?? [])].map((one) => ({
     ...one,
     type,
     title: `${type}: ${one.name}; ${one.conversation.name}`,
   }));
 });
 
+/** The baseline of all stalls: a plain append of the largest size. */
+export const LARGEST_APPEND: NamedCase =
+  CASES.find(({ title }) => title === `append: most bytes; ${CHAT.name}`) ?? assert.fail();
+
 export function build(conversation: Conversation, store: Store, size: Size): void {
   const stage = new Stage(store, size);
   conversation.build(stage);
-  assert.equal(stage.header.lastSeq, size.length);
+  assert.ok(stage.header.lastSeq >= size.length);
 }
 
 /** `store` has the case's conversation, as `build` left it. */

@@ -5,7 +5,8 @@ import { encodeConfig, isVisible } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
 import { hasRule } from '../../records/format-rules.ts';
 import { kindOfRow, knownKindOf } from '../../records/turns/message-kinds.ts';
-import { decodeMessageRow, namesPeople, type MessageRow } from '../../records/message.ts';
+import { decodeMessageHead, decodeMessageRow, namesPeople } from '../../records/message.ts';
+import type { MessageRow } from '../../records/message.ts';
 import { indexWrites } from '../../records/metadata-index.ts';
 import { carriedBy, personOf, type Ownership } from '../../records/people/ownership.ts';
 import type { Rows, Table, Write } from '../../records/tables.ts';
@@ -59,7 +60,8 @@ export function senderOf({ command }: Change): string {
 }
 
 export function isAuthored(write: Write): boolean {
-  return MESSAGE_TABLES.has(write.table) && write.value !== null && namesPeople(write.value);
+  const row = MESSAGE_TABLES.has(write.table) ? (write.head ?? write.value) : null;
+  return row !== null && namesPeople(row);
 }
 
 /** The messages that the command has added to the end of the log. */
@@ -68,9 +70,9 @@ export function addedRows({
   headerBefore,
 }: Pick<Change, 'writes' | 'headerBefore'>): MessageRow[] {
   const lastSeq = headerBefore?.lastSeq ?? 0;
-  return writes.flatMap(({ table, key, value }) => {
-    const isAdded = table === 'message' && Number(key) > lastSeq;
-    return (isAdded && decodeMessageRow(value ?? undefined)) || [];
+  return writes.flatMap((write) => {
+    const isAdded = write.table === 'message' && Number(write.key) > lastSeq;
+    return (isAdded && decodeMessageRow(write.value ?? undefined)) || [];
   });
 }
 
@@ -102,8 +104,9 @@ export function hadQuestion(change: Change): boolean {
 /** The authors and carried askers of the messages that the command has stored, in their order. */
 export function writersOf(change: Change, ownership: Ownership): string[] {
   const writers = new Set<string>();
-  for (const write of change.writes) {
-    const row = isAuthored(write) ? decodeMessageRow(write.value ?? undefined) : null;
+  for (const write of change.writes.filter(isAuthored)) {
+    const { head } = write;
+    const row = head ? decodeMessageHead(head) : decodeMessageRow(write.value ?? undefined);
     if (row === null) continue;
     if (row.author !== '') writers.add(personOf(row, ownership));
     for (const asker of carriedBy(row, ownership)) writers.add(asker);
