@@ -156,13 +156,13 @@ it('leaves away what a compaction or a removal took, and brings back a summary',
   assert.equal(after(rows, { tokenBudget: 1000 }), `r0,40,41,42,${seqs(44, 52)}`);
 });
 
-it('leaves away a summary with calls, or from before an erasure', () => {
+it('brings back the messages in place of a summary with calls, or from before an erasure', () => {
   for (const erase of [false, true]) {
     const rows = cut({ policy: policy({ pin: false }) });
     rows.run(compact([erase ? user() : assistant(call('a'))], { keepFromSeq: 40 }));
     for (let i = 0; i < 10; i++) rows.run(append([user()]));
     rows.run(edit(43, null, { erase }));
-    assert.match(after(rows, { tokenBudget: 1000 }), /^40,/);
+    assert.equal(after(rows, { tokenBudget: 1000 }), `${seqs(1, 42)},${seqs(44, 52)}`);
   }
 });
 

@@ -59,7 +59,7 @@ export function claim(tx: Transaction, command: CommandOf<'claim'>): Reply {
 interface Withdrawal {
   /** Messages before the window's first that return to it. */
   readonly opening: readonly number[];
-  /** Messages up to here stay away, as after the compaction that is withdrawn. */
+  /** Messages up to here do not return in a refill. */
   readonly toSeq: number;
 }
 

@@ -14,7 +14,7 @@ import { Removals } from '../records/past-messages.ts';
 import { isTrimmed } from '../records/archive/archive-marks.ts';
 import { forEachSeq } from '../../base/seq-ranges.ts';
 import { isOutdated } from '../window/outdated-replacements.ts';
-import { lastCompaction } from '../window/refill.ts';
+import { lastClearedSeq, lastCompaction, withRefillDue } from '../window/refill.ts';
 import { takesSummaries } from '../window/summary-ranges.ts';
 import { RowSource } from '../window/window-items.ts';
 import { withdrawReplacement } from './compact.ts';
@@ -108,7 +108,12 @@ function withdraw(tx: Transaction): void {
   // become due for a summary.
   const summary = header.summary ?? { isBehind: false, next: null };
   if (takesSummaries(config)) tx.setHeader({ ...header, summary });
-  const toSeq = lastCompaction(rows, context, header.lastSeq + 1).seq;
+  const end = header.lastSeq + 1;
+  const refills = tx.has('refillAfterWithdrawal');
+  const toSeq = refills
+    ? lastClearedSeq(rows, context, end)
+    : lastCompaction(rows, context, end).seq;
+  if (refills) tx.setHeader(withRefillDue(tx.target()));
   withdrawReplacement(tx, { opening: openingOf(target), toSeq });
 }
 

@@ -13,7 +13,7 @@ import type { Reply } from '../records/outcome.ts';
 import { withMetadata } from '../records/people/contributions.ts';
 import { afterMetadata, ownershipOf } from '../records/people/ownership.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
-import { lastCompaction } from '../window/refill.ts';
+import { lastClearedSeq, lastCompaction, showsCompaction } from '../window/refill.ts';
 import { countOf, gaps, holds, within, withRange, firstOf, minus } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows } from '../records/tables.ts';
@@ -140,11 +140,12 @@ function planOf(source: ForkSource, { seq, current, config: copiedConfig }: Plan
   const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt, format: COMMAND_FORMAT }, seq);
   const { replacementVersion, replacementCount } = window;
   const copied = renumbered(withSummary(window, undefined), current, seq);
+  const compactedSeq = showsCompaction(window) ? lastCompaction(rows, id, seq + 1).seq : lastClearedSeq(rows, id, seq + 1);
   const end = window.summary?.end;
   const summary = end && new RowSource(rows, id).message(summaryPlace(window));
   return {
     ...(header.summary && { summary: summary ? { message: messageOf(summary), end: { ...end, seq: rankOf(current, end.seq - 1) + 1 } } : null }),
-    ...(header.rules === undefined ? {} : { rules: rulesOfCopy(source, header.rules, { seq, current, window: copied }) }),
+    ...(header.rules === undefined ? {} : { rules: rulesOfCopy(source, header.rules, { seq, current, window: copied, compactedSeq }) }),
     ...(header.imported === undefined ? {} : { importedSeq: rankOf(current, header.imported.seq) }),
     forkedFrom: { id, seq, version: header.version },
     config: copiedConfig,
@@ -167,8 +168,8 @@ function formerCount({ rows, id, header }: ForkSource, current: SeqRanges): numb
   return since === 0 ? 0 : rankOf(current, firstWhere(1, header.lastSeq + 1, (seq) => versionOfSeq(rows, id, seq) >= since) - 1);
 }
 
-/** `window`: with the seqs of the copy. */
-function rulesOfCopy(source: ForkSource, rules: Rules, { seq, current, window }: Omit<PlanInput, 'config'> & { readonly window: WindowState }): Rules {
+/** `window`: with the seqs of the copy. `compactedSeq`: of the source; no refill brings back the messages up to it. */
+function rulesOfCopy(source: ForkSource, rules: Rules, { seq, current, window, compactedSeq }: Omit<PlanInput, 'config'> & { readonly window: WindowState; readonly compactedSeq: number }): Rules {
   const { rows, id, header } = source;
   const former = formerCount(source, current);
   const compactions = isCompacted(window) && former + 1 >= window.firstSeq ? 1 : 0;
@@ -180,7 +181,7 @@ function rulesOfCopy(source: ForkSource, rules: Rules, { seq, current, window }:
     isRefillDue: rules.isRefillDue || lacksRefill,
     isWaiting: false,
     refilledVersion: 0,
-    compactedSeq: isCompacted(window) ? rankOf(current, lastCompaction(rows, id, seq + 1).seq) : -1,
+    compactedSeq: isCompacted(window) ? rankOf(current, compactedSeq) : -1,
   };
 }
 

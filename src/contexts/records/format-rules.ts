@@ -211,6 +211,9 @@ const FIRST_FORMAT = {
   outdatedReplacements: CHOICE_FORMAT,
   /** Calls through the gateway have records, and `call_import` exists (calls/request-rows.ts). */
   callRecords: CHOICE_FORMAT,
+
+  /** The messages of a withdrawn compaction return in a refill (window/refill.ts). */
+  refillAfterWithdrawal: WRITER_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

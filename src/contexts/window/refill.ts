@@ -3,11 +3,13 @@
  *
  * A refill widens the window by the newest messages of the log and runs the policy on it, with more
  * messages each round, until the policy drops some or none are left. So it has no rule of its own
- * for what fits. Messages that a compaction, a removal or a rewind took never return.
+ * for what fits. Removed and rewound messages never return. Those that a compaction replaced return
+ * only once the window has lost its replacement for good.
  */
 import { cutTarget, triggerTokens } from '../records/budget.ts';
 import {
   NEW_RULES,
+  REFILL_DUE,
   withRules,
   type ContextConfig,
   type ContextHeader,
@@ -123,6 +125,12 @@ export function withFreed(header: ContextHeader, tokens: number, format: number)
   return withRules(header, { cutTokens: Math.max(1, cutTokens - tokens) });
 }
 
+/** The header after its replacement was withdrawn: the replaced messages are due to return. */
+export function withRefillDue({ header, config }: Target): ContextHeader {
+  const cutTokens = Math.max(1, Math.ceil(triggerTokens(config, header)));
+  return withRules(header, { ...REFILL_DUE, cutTokens });
+}
+
 /** The initial `header.rules` for a context that was last written before FLOOR_FORMAT. */
 export function firstRules(rows: Rows, context: string, header: ContextHeader): Rules {
   const rules = { ...NEW_RULES, since: header.version + 1 };
@@ -149,10 +157,12 @@ export function refill(
   const { window: grown, lastSeq, leadingSeq } = input;
   const held = logRanges(grown, lastSeq);
   const removals = new Removals(rows, context);
-  const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
+  const { seq: replaced, summary } = lastCompaction(rows, context, lastSeq + 1);
   const made = summary.replacementVersion ?? 0;
   const isStale = hasRule(target.format, 'outdatedReplacements') && isOutdated(target, { made });
   const base = { ...withWholeParts(grown), ...(!isStale && summary) };
+  const isWithdrawn = hasRule(target.format, 'refillAfterWithdrawal') && !showsCompaction(base);
+  const compacted = isWithdrawn ? lastClearedSeq(rows, context, lastSeq + 1) : replaced;
   const after = readingOnce(written);
   const first = returningFirst(target, { ...input, source: new RowSource(after, context) });
   const opening = within(
@@ -319,28 +329,50 @@ interface Compaction {
 
 /** The last compaction of the log before `endSeq` that no rewind has taken back. */
 export function lastCompaction(rows: Rows, context: string, endSeq: number): Compaction {
-  const { rules, erasedVersion = 0 } = rows.header(context) ?? {};
-  for (const { kind, version, number, isLast, ...cut } of cutsInForce(rows, context, endSeq)) {
-    if (kind !== 'compact' && isLast) return { seq: cut.lastSeq, summary: {} };
-    if (kind !== 'compact') continue;
-    const forkedSeq = number === 1 ? (rules?.compactedSeq ?? -1) : -1;
-    const seq = forkedSeq === -1 ? cut.toSeq : forkedSeq;
-    const source = new RowSource(rows, context);
-    const mayReturn = (_: unknown, index: number): boolean =>
-      source.message(-replacementKey(version, index))?.calls === false;
-    const isBarred = cut.replacementCount === 0 || erasedVersion >= version;
-    if (isBarred || !Array.from({ length: cut.replacementCount }).every(mayReturn)) {
-      return { seq, summary: {} };
-    }
-    const summary = {
-      replacementVersion: version,
-      replacementCount: cut.replacementCount,
-      replacementFirst: 0,
-      replacementExcluded: [],
-    };
-    return { seq, summary };
+  const [last] = compactionsInForce(rows, context, endSeq);
+  if (last === undefined) return { seq: 0, summary: {} };
+  const { seq, version, replacementCount } = last;
+  const source = new RowSource(rows, context);
+  const mayReturn = (_: unknown, index: number): boolean =>
+    source.message(-replacementKey(version, index))?.calls === false;
+  const isBarred = replacementCount === 0 || (rows.header(context)?.erasedVersion ?? 0) >= version;
+  if (isBarred || !Array.from({ length: replacementCount }).every(mayReturn)) {
+    return { seq, summary: {} };
   }
-  return { seq: 0, summary: {} };
+  const summary = {
+    replacementVersion: version,
+    replacementCount,
+    replacementFirst: 0,
+    replacementExcluded: [],
+  };
+  return { seq, summary };
+}
+
+export function showsCompaction({ replacementVersion, summary }: WindowState): boolean {
+  return replacementVersion > 0 || summary !== undefined;
+}
+
+/**
+ * The last message that a compaction without a replacement took. The client wanted the model to
+ * forget those messages, so they do not return when a later compaction is withdrawn.
+ */
+export function lastClearedSeq(rows: Rows, context: string, endSeq: number): number {
+  const compactions = compactionsInForce(rows, context, endSeq);
+  return compactions.find(({ replacementCount }) => replacementCount === 0)?.seq ?? 0;
+}
+
+/** Newest first. The end of the search (CUTS_MAX) counts as a compaction without a replacement. */
+function* compactionsInForce(rows: Rows, context: string, endSeq: number) {
+  const forkedSeq = rows.header(context)?.rules?.compactedSeq ?? -1;
+  for (const cut of cutsInForce(rows, context, endSeq)) {
+    const { version, replacementCount } = cut;
+    if (cut.kind === 'compact') {
+      const seq = cut.number === 1 && forkedSeq !== -1 ? forkedSeq : cut.toSeq;
+      yield { seq, version, replacementCount };
+    } else if (cut.isLast) {
+      yield { seq: cut.lastSeq, version, replacementCount: 0 };
+    }
+  }
 }
 
 /** Cuts of the log before `endSeq`, newest first, without those that a rewind has taken back. */

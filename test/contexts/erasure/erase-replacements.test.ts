@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CALL_FORMAT, type Command } from '../../../src/contexts/index.ts';
+import { CHOICE_FORMAT } from '../../../src/contexts/records/format-rules.ts';
 import { pieceAnswer, type Piece } from '../../../src/reads/summary-piece.ts';
 import {
   append,
@@ -48,11 +49,20 @@ async function assertGone(rows: MemoryRows): Promise<void> {
   );
 }
 
-test('the replacement leaves, the system prompt returns, and a summary is due', async () => {
+test('the replacement leaves, and the messages that it replaced return', async () => {
   const rows = chat();
   rows.run(compact([quote('system'), quote()], { keepFromSeq: 4 }));
   const { reply } = rows.run(removal(2));
   assert.partialDeepStrictEqual(reply, { ok: true, version: rows.head.version });
+  assert.equal(rows.shown(), '1,3,4,5');
+  assert.equal(rows.head.summary?.isBehind, false);
+  await assertGone(rows);
+});
+
+test('in a command of 0.6.0, only the system prompt returns, and a summary is due', async () => {
+  const rows = Object.assign(chat(), { format: CHOICE_FORMAT });
+  rows.run(compact([quote('system'), quote()], { keepFromSeq: 4 }));
+  rows.run(removal(2));
   assert.equal(rows.shown(), '1,4,5');
   assert.equal(rows.head.summary?.isBehind, true);
   assert.deepEqual(
@@ -97,7 +107,7 @@ const STORIES: Record<string, (rows: MemoryRows) => unknown> = {
     rows.run(compact([quote(), assistant(call('a'))]));
     rows.run(append([tool('a'), assistant()]));
     rows.run(removal(2));
-    assert.equal(rows.shown(), '7');
+    assert.equal(rows.shown(), '1,3,4,5,7');
   },
 };
 for (const [name, story] of Object.entries(STORIES)) {
@@ -164,17 +174,38 @@ for (const [name, change] of Object.entries(CHANGES)) {
     const rows = compacted();
     rows.run(append([user(), assistant()]));
     rows.run(change);
-    assert.equal(rows.shown(), '1,4,5,6,7');
-    assert.equal(rows.head.summary?.isBehind, true);
+    const opening = name === 'a removal' ? '1,3,4,5' : '1,2,3,4,5';
+    assert.equal(rows.shown(), `${opening},6,7`);
     assert.ok(!JSON.stringify(pieceOf(rows)).includes(SECRET));
     const copy = new MemoryRows();
     fork(rows, copy, { atSeq: 5 });
     assert.doesNotMatch(copy.shown(), /r/);
+    copy.run(append([user()]));
+    assert.match(copy.shown(), /^1,2,3,4,5/);
     rows.run(rewind(5));
-    assert.doesNotMatch(rows.shown(), /r/);
+    assert.equal(rows.shown(), opening);
     checkSums(rows, 'after the rewind');
   });
 }
+
+test('the messages of a compaction without a replacement stay out after a later withdrawal', () => {
+  const rows = created({ tokenBudget: 1000 }, [user(), assistant()]);
+  rows.run(compact([]));
+  rows.run(append([user(), assistant(), user(), assistant()]));
+  rows.run(compact([quote()], { keepFromSeq: 5 }));
+  rows.run(compact([quote()]));
+  rows.run(edit(3, quote()));
+  assert.equal(rows.shown(), '3,4,5,6');
+});
+
+test('a withdrawal fills a manual window to its budget, so that a compaction is due', () => {
+  const rows = created({ tokenBudget: 100, policy: policy({ strategy: 'manual' }) });
+  for (let n = 0; n < 10; n++) rows.run(append([user(), assistant()]));
+  rows.run(compact([quote()]));
+  const { events } = rows.run(edit(1, quote()));
+  assert.equal(rows.head.window.tokens, 100);
+  assert.partialDeepStrictEqual(events, [{ type: 'context', needsCompaction: true }]);
+});
 
 test('edits of the system prompt and of kept messages leave the replacement', () => {
   const rows = compacted();
@@ -193,6 +224,6 @@ test('a refill does not bring back a replacement that an edit has outdated', () 
     if (isEdited) rows.run(edit(1, user()));
     rows.run(put({ tokenBudget: 10_000, policy: policy({ pin: false }) }));
     rows.run(append([user()]));
-    assert.equal(rows.shown().includes('r'), !isEdited);
+    assert.match(rows.shown(), isEdited ? /^1,2,3,/ : /^r0,3,/);
   }
 });
