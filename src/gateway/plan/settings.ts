@@ -139,9 +139,9 @@ function givenBudgetOf(call: ModelCall, info: ContextInfo | null, sources: Sourc
   if (asked.token_budget !== undefined) {
     return { tokens: asked.token_budget, setter: asked.isAppBudget ? 'app' : 'caller' };
   }
-  const stored = info === null || lacksSize(info) ? MODEL_BUDGET : storedBudgetOf(info);
-  // An imported context has the budget of its model as a number.
-  const kept = stored.setter === 'model' ? MODEL_BUDGET : stored;
+  const stored = info && storedBudgetOf(info);
+  // Only a budget that somebody chose holds against the model's size.
+  const kept = stored?.setter === 'caller' || stored?.setter === 'app' ? stored : MODEL_BUDGET;
   if (kept.setter === 'caller' || use === undefined) return kept;
   const tokens = use.entry.tokenBudget;
   if (tokens === undefined) return kept.setter === 'app' ? MODEL_BUDGET : kept;
@@ -213,7 +213,7 @@ function laterSettings(turn: ModelCall, info: ContextInfo, asked: Asked): PutSet
   const policy = policyAfter(asked, info);
   const model = turn.rights.includes('write') ? modelOf(turn) : undefined;
   const named = {
-    ...(lacksSize(info) && { trigger_ratio: 1 }),
+    ...(hasDefaultWindow(info) && { trigger_ratio: 1 }),
     ...(model !== undefined && model !== info.model && { model }),
     ...(policy !== info.policy && { policy }),
   };
@@ -268,7 +268,7 @@ function recallOf({ settings: { recall_tokens } }: Turn) {
 function strategyAfter(asked: Asked, info: ContextInfo): Policy {
   const { policy } = asked;
   const { strategy, config } = info.policy;
-  const addsPin = lacksSize(info) && settersOf(info.settings).policy !== 'caller';
+  const addsPin = hasDefaultWindow(info) && settersOf(info.settings).policy !== 'caller';
   if (policy !== undefined && policy.strategy !== strategy) {
     const pinsFirst = addsPin || config?.['pin_first_messages'] === true;
     return pinsFirst ? { ...policy, config: PIN_FIRST } : policy;
@@ -280,10 +280,9 @@ function strategyAfter(asked: Asked, info: ContextInfo): Policy {
  * Whether the context still has the default window settings because it was created before its first
  * model call, for example to give it a title. The first call then replaces those defaults.
  */
-function lacksSize(info: ContextInfo): boolean {
+function hasDefaultWindow(info: ContextInfo): boolean {
   const setBy = settersOf(info.settings);
-  // A context that is in use with a model of its own keeps its windows.
-  if (setBy.tokenBudget !== 'default' || (info.model && info.last_seq > 0)) return false;
+  if (setBy.tokenBudget !== 'default') return false;
   const isUnchosen = info.policy.strategy === 'last_n' || setBy.policy !== 'caller';
   return isUnchosen && info.trigger_ratio === DEFAULT_CONFIG.triggerRatio;
 }
