@@ -135,7 +135,7 @@ export class Gateway {
    * count. The conversation's window is put before the request's messages.
    */
   async passOnAfter(path: string, call: ModelCall, context: string): Promise<void> {
-    const conversation = new StoredConversation(this.#options, context, call.client);
+    const conversation = new StoredConversation(this.#options, context, call);
     const info = await conversation.info();
     if (info === null) throw contextNotFound(context);
     const { upstream } = await this.#partsOf(call);
@@ -154,7 +154,7 @@ export class Gateway {
    */
   async response(context: string, id: string, client: ClientName, { withRequest = false } = {}) {
     const { store } = this.#options;
-    const conversation = new StoredConversation(this.#options, context, client);
+    const conversation = new StoredConversation(this.#options, context, { client });
     const { last, seqs } = await conversation.response(id);
     const repeated = withRequest ? responses.repeated : [];
     const response = responses.responseOf(await conversation.answerEndingWith(last, repeated));

@@ -74,6 +74,8 @@ export interface TailQuery {
   readonly limit: number;
   /** Ignores later messages. */
   readonly toSeq?: number | null;
+  /** Leaves out the older messages that exceed it, and then says `is_short`. The log's newest always fits. Nodes of 0.6.0 ignore it. */
+  readonly bytesMax?: number;
 }
 
 export interface MessagesQuery {
@@ -91,6 +93,10 @@ export interface MessagesQuery {
   /** Parts as OpenAI items, whatever client wrote them. */
   readonly asItems?: boolean;
   readonly limit: number;
+  /** Ends the page early. Nodes of 0.6.0 ignore it, and `only` too. */
+  readonly bytesMax?: number;
+  /** `system`: the page ends before another role. `removed`, with `all`: the newest removed messages that fit `bytesMax`. */
+  readonly only?: 'system' | 'removed';
 }
 
 /** Milliseconds since the epoch; null: no bound. */
@@ -182,6 +188,8 @@ export interface SourcesQuery {
   readonly seqs?: readonly number[] | undefined;
   /** Rows of the table `request` whose texts are wanted. */
   readonly textKeys?: readonly number[];
+  /** Bounds the size of all sources. */
+  readonly bytesMax?: number;
   /** The id of a call that is about to be imported. */
   readonly importing?: string;
 }

@@ -28,6 +28,8 @@ export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly ttl_seconds?: number | null;
   readonly app?: { readonly name: string; readonly follows: readonly string[] };
   readonly fixed_tokens: number;
+  /** Of the stored window. Absent if a node of 0.6.0 answers. */
+  readonly windowTokens?: number;
   readonly metadata: JsonObject;
   readonly model_fit?: NonNullable<ReturnType<typeof fitOf>>;
   readonly policy: { readonly strategy: Strategy; readonly config?: JsonObject };
@@ -101,6 +103,7 @@ export function contextInfo(id: string, config: ContextConfig, header: ContextHe
     trigger_ratio: config.triggerRatio,
     ttl_seconds: config.ttlSeconds || null,
     fixed_tokens: header.fixedTokens,
+    windowTokens: Math.min(header.window.tokens, config.tokenBudget),
     metadata,
     policy: policyOf(config.policy),
     ...belongingOf(config),

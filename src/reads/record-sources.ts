@@ -50,7 +50,7 @@ export function sourcesAnswer(log: CallLog, query: SourcesQuery): Buffer {
   const keys = requestKeysOf(header);
   const removals = new Removals(rows, id);
   const requests = new RecordedRequests(rows, id);
-  let bytesLeft = BYTES_MAX;
+  let bytesLeft = Math.min(BYTES_MAX, query.bytesMax ?? BYTES_MAX);
   const read = (source: number, get: () => Uint8Array | null | undefined) => {
     const bytes = bytesLeft > 0 ? get() : null;
     bytesLeft -= bytes?.length ?? 0;

@@ -417,7 +417,7 @@ export class RenderCache {
   }
 
   /** Messages `from` to `to` with commas between them; null if they are too large to cache, or neither cached nor the newest. */
-  messages(rows: Rows, id: string, header: ContextHeader, { from, to }: { readonly from: number; readonly to: number }): Buffer | null {
+  messages(rows: Rows, id: string, header: ContextHeader, { from, to, bytesMax = TEXT_BYTES_MAX }: { readonly from: number; readonly to: number; readonly bytesMax?: number | undefined }): Buffer | null {
     const context = this.contextOf(id);
     let { newest } = context;
     if (newest === null || from < newest.first || to > newest.last) {
@@ -426,12 +426,13 @@ export class RenderCache {
       if (newest === null || !isNear) newest = context.newest = new NewestMessages(from);
       const added: Buffer[] = [];
       let size = newest.list.size;
-      for (let seq = newest.last + 1; seq <= to && size <= TEXT_BYTES_MAX; seq++) {
+      const sizeMax = Math.min(TEXT_BYTES_MAX, size + bytesMax);
+      for (let seq = newest.last + 1; seq <= to && size <= sizeMax; seq++) {
         const message = renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
         added.push(message);
         size += message.length;
       }
-      if (size > TEXT_BYTES_MAX) context.newest = null;
+      if (size > sizeMax) context.newest = null;
       else newest.list.push(added);
       this.keep(id, context);
       if (context.newest === null) return null;

@@ -1,6 +1,6 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
-import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
+import { countOf, firstOf, holds, lastOf, minus, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { authoredAnswer } from './share-of-person.ts';
 import { currentMessage, decodeConfig, editAt, encodeConfig, formerMessages, hadVersion, hasWritten, readAuthor, incarnationOf, isCold, lastMessageAt, membershipOf, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, SERVED_FORMAT_MIN, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type MessageRow, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
@@ -8,6 +8,7 @@ import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { prefilterOf, signOf } from '../messages/phrases.ts';
 import { forkTagger } from '../providers/index.ts';
+import { BOUNDED_PAGE_BYTES, newestWithin, systemCount } from './bounded-pages.ts';
 import { answerSeq, callAnswer, callsAnswer } from './call-records.ts';
 import { sourcesAnswer } from './record-sources.ts';
 import { costsAnswer } from './costs.ts';
@@ -228,14 +229,20 @@ function one({ rows, id, header, fetched, texts }: Log, message: MessageName): B
   return Buffer.concat([texts.inline(renderMessage(seq, found.row)), LINE_END]);
 }
 
-function tail(log: Log, { offset, limit, toSeq = null, withStandIns = false }: TailQuery): Buffer {
+function tail(log: Log, { offset, limit, toSeq = null, withStandIns = false, bytesMax }: TailQuery): Buffer {
   const newest = log.removals.lastCurrent(Math.min(toSeq ?? Infinity, log.header.lastSeq) + 1, offset + limit);
   const ranges = countOf(newest) <= offset ? [] : within(newest, 1, lastOf(newest, offset));
   const [from = 0, end = 0] = ranges;
   // Trimmed messages are read from the archive, even if they are cached.
-  const cached = ranges.length === 2 && from > log.header.trimmedSeq ? log.cache.messages(log.rows, log.id, log.header, { from, to: end - 1 }) : null;
-  if (cached !== null && (withStandIns || log.texts.find(cached).length === 0)) return Buffer.concat([MESSAGES, cached, Buffer.from(']}\n')]);
-  const { page, count } = rendered(log, ranges, { withStandIns });
+  const cached = ranges.length === 2 && from > log.header.trimmedSeq ? log.cache.messages(log.rows, log.id, log.header, { from, to: end - 1, bytesMax }) : null;
+  const isUsable = cached !== null && cached.length <= (bytesMax ?? cached.length) && (withStandIns || log.texts.find(cached).length === 0);
+  if (isUsable) return Buffer.concat([MESSAGES, cached, Buffer.from(']}\n')]);
+  const hot = within(ranges, log.header.trimmedSeq + 1, log.header.lastSeq + 1);
+  if (bytesMax !== undefined && hot.length > 0) {
+    const fitting = newestWithin(log, hot, { bytesMax, needsOne: toSeq === null || toSeq >= log.header.lastSeq });
+    return Buffer.concat([MESSAGES, ...joined(fitting.map(({ json }) => json)), Buffer.from(`],"is_short":${fitting.length < countOf(ranges)}}\n`)]);
+  }
+  const { page, count } = rendered(log, ranges, { withStandIns, bytesMax: pageBytes(bytesMax) });
   // Clients add the limit to the offset, so after a short page they would skip messages.
   if (count < countOf(ranges)) {
     throw new ApiError('payload_too_large', `${limit} messages from offset ${offset} are more than ${PAGE_BYTES_MAX} bytes. Ask for a smaller limit.`);
@@ -243,13 +250,31 @@ function tail(log: Log, { offset, limit, toSeq = null, withStandIns = false }: T
   return Buffer.concat([MESSAGES, ...joined(page), Buffer.from(']}\n')]);
 }
 
+function pageBytes(bytesMax: number | undefined): number {
+  return bytesMax === undefined ? PAGE_BYTES_MAX : Math.min(bytesMax, BOUNDED_PAGE_BYTES);
+}
+
+/** The newest removed messages of `range` that fit, without their former contents. Throws ArchiveMiss. */
+function removedPage(log: Log, [first, end]: readonly [number, number], bytesMax: number): Buffer {
+  const { header, removals } = log;
+  const removed = minus(first < end ? [first, end] : [], removals.current(first, end));
+  const hot = within(removed, header.trimmedSeq + 1, end);
+  const newer = newestWithin(log, hot, { bytesMax }).map(({ seq, json }) => withField(json, 'replaced_at_version', `${removals.versionOf(seq)}`));
+  const left = newer.reduce((bytes, { length }) => bytes - length, bytesMax);
+  const older = newer.length < countOf(hot) ? [] : rendered(log, minus(removed, hot), { bytesMax: left, isAll: true, replacedBefore: 0 }).page;
+  return Buffer.concat([MESSAGES, ...joined([...older, ...newer]), Buffer.from('],"next_seq":null}\n')]);
+}
+
 function messages(log: Log, query: MessagesQuery): Buffer {
   const { header } = log;
   const isAll = query.all === true;
   const first = Math.max(1, query.afterVersion === null ? query.fromSeq : Math.max(query.fromSeq, firstSeqAfter(log, query.afterVersion)));
   const end = Math.min(query.toSeq ?? header.lastSeq, header.lastSeq) + 1;
+  const bytesMax = pageBytes(query.bytesMax);
+  if (query.only === 'removed') return removedPage(log, [first, end], bytesMax);
   const more = isAll ? firstOf(first < end ? [first, end] : [], query.limit + 1) : firstShown(log, { ...query, first, end }, query.limit + 1);
-  const { page, count, nextReplacedBefore } = rendered(log, firstOf(more, query.limit), { isAll, replacedBefore: query.replacedBefore ?? Infinity });
+  const limit = query.only === 'system' ? Math.min(query.limit, systemCount(log, more)) : query.limit;
+  const { page, count, nextReplacedBefore } = rendered(log, firstOf(more, limit), { isAll, bytesMax, replacedBefore: query.replacedBefore ?? Infinity });
   const older = nextReplacedBefore === undefined ? '' : `,"next_replaced_before":${nextReplacedBefore}`;
   const next = firstOf(more, count + 1).at(-1) ?? 0;
   const body = Buffer.concat([MESSAGES, ...joined(page), Buffer.from(`],"version":${header.version},"next_seq":${count > 0 && count < countOf(more) ? next - 1 : 'null'}${older}}\n`)]);

@@ -13,6 +13,7 @@ import {
   type ChangeTimes,
   type ContextInfo,
   type Freshness,
+  type MessagesQuery,
   type OpenDraft,
   type WindowFields,
 } from '../queries/index.ts';
@@ -47,6 +48,11 @@ interface WindowChoice {
   readonly atVersion: number | null;
   /** Asks for `cache_due`. */
   readonly autoCache?: boolean | undefined;
+}
+
+interface PageRange extends Pick<MessagesQuery, 'fromSeq' | 'limit' | 'all' | 'only' | 'bytesMax'> {
+  readonly toSeq?: number;
+  readonly files: AttachmentForm;
 }
 
 export interface Reading {
@@ -88,23 +94,22 @@ export class TypedReads {
   }
 
   /** Messages from `fromSeq` on. `nextSeq` is null after the last. */
-  async page(
-    id: string,
-    { files, ...range }: { fromSeq: number; limit: number; files: AttachmentForm; all?: boolean },
-    { freshness, client }: Reading,
-  ) {
-    const query = { ...range, toSeq: null, afterVersion: null };
+  async page(id: string, { files, ...range }: PageRange, { freshness, client }: Reading) {
+    const query = { toSeq: null, afterVersion: null, ...range };
     const answer = await this.#reads.read(id, { verb: 'messages', query }, freshness, client);
     const page: { messages: StoredMessage[]; next_seq: number | null } = parseExact(
       String(await bytesOf(this.#attachments.render(id, answer, files))),
     );
-    return { messages: page.messages, nextSeq: page.next_seq };
+    return { messages: page.messages, nextSeq: page.next_seq, bytes: answer.body.length };
   }
 
-  /** The last `limit` messages up to `toSeq`. Throws ApiError payload_too_large. */
+  /**
+   * The last `limit` messages up to `toSeq`. `isShort`: the page lacks older ones because of
+   * `bytesMax`. Throws ApiError payload_too_large.
+   */
   async tail(
     id: string,
-    { files, ...range }: { toSeq: number; limit: number; files: AttachmentForm },
+    { files, ...range }: { toSeq: number; limit: number; files: AttachmentForm; bytesMax?: number },
     { freshness, client }: Reading,
   ) {
     const answer = await this.#reads.read(
@@ -113,10 +118,11 @@ export class TypedReads {
       freshness,
       client,
     );
-    const { messages }: { messages: StoredMessage[] } = parseExact(
+    const { messages, is_short }: { messages: StoredMessage[]; is_short?: boolean } = parseExact(
       String(await bytesOf(this.#attachments.renderTail(id, answer, files))),
     );
-    return { messages, mayHaveFiles: answer.mayHaveAttachments === true };
+    const mayHaveFiles = answer.mayHaveAttachments === true;
+    return { messages, isShort: is_short === true, bytes: answer.body.length, mayHaveFiles };
   }
 
   /** The window, with its messages in the form in which their clients sent them. */

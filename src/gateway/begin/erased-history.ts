@@ -29,7 +29,7 @@ async function check(running: RunningCall, planned: PlannedTurn): Promise<boolea
   const info = isDetached ? await own.conversation.info() : planned.info;
   if (info === null) return isDetached;
   if (!(await hasHadErasure(running, own.conversation.context, info))) return false;
-  const log = await own.conversation.logEnd(2 * messages.length + SPARE_MESSAGES);
+  const log = await own.conversation.log.end(2 * messages.length + SPARE_MESSAGES);
   const stored = itemKeysOf([...log.messages, ...(isDetached ? plan.messages : [])]);
   const unmatched = Map.groupBy(stored, (key) => key);
   const sent = itemKeysOf(messages.slice(promptOf(messages).length));
@@ -44,10 +44,6 @@ async function hasHadErasure({ parts, call }: RunningCall, context: string, info
   if (info.hasErased) return true;
   const root = info.forked_from && info.family?.root;
   if (root === undefined) return false;
-  const conversation = new StoredConversation(
-    parts,
-    storedId(tenantOf(context), root),
-    call.client,
-  );
+  const conversation = new StoredConversation(parts, storedId(tenantOf(context), root), call);
   return (await conversation.info())?.hasErased === true;
 }

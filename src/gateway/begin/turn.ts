@@ -304,7 +304,7 @@ async function copiesOf({ from }: Turn, planned: PlannedTurn) {
   const { plan, log, info, conversation, messages } = planned;
   if (!followsRewind(planned) || plan.messages.length === 0) return plan.copies;
   const current = [...log.prompt, ...log.messages];
-  const newestFirst = (await conversation.removedMessages(info?.last_seq ?? 0)).toReversed();
+  const newestFirst = (await conversation.log.removed(info?.last_seq ?? 0)).toReversed();
   const removed = possibleOriginals(newestFirst, { messages, person: from.person });
   const copies = withReturning(plan.copies, plan.messages, { removed, current });
   // The new question is the caller's, even if somebody else's removed message had the same words.

@@ -13,7 +13,7 @@ import type { App, ModelCall } from '../call.ts';
 import { receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { answerBefore, otherChoice } from '../plan/choices.ts';
-import { promptOf, SEARCHED_MAX } from '../plan/log-changes.ts';
+import { SEARCHED_MAX } from '../plan/log-changes.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { NEAR_MESSAGES, type Kin } from './family.ts';
 import type { Found } from './finding.ts';
@@ -175,7 +175,6 @@ export class AppScope {
     how?: Consistency,
   ): Promise<Anchored | null> {
     const conversation = this.conversation(context);
-    const promptLength = promptOf(this.messages).length;
     const info = await conversation.info(how);
     if (info === null) return null;
     for (const hit of anchors) {
@@ -183,7 +182,7 @@ export class AppScope {
       if (count < 1 || count > SEARCHED_MAX) continue;
       const isDetached = this.#hits.some(({ mark }) => mark === detachedKeyOf(hit.answer));
       if (!isDetached) {
-        const log = await conversation.logEnd(count + before, promptLength);
+        const log = await reachingTo(conversation, count + before, hit.seq - before);
         const last = log.messages.find(({ seq }) => seq === hit.seq);
         if (last === undefined) continue;
         const choice = otherChoice(last, answerBefore(this.messages, hit.answer.end));
@@ -193,7 +192,7 @@ export class AppScope {
         if (choice === undefined || mayEdit)
           return { conversation, info, log, anchor: hit, last, choice };
       }
-      const log = await conversation.logEnd(count + NEAR_MESSAGES, promptLength);
+      const log = await reachingTo(conversation, count + NEAR_MESSAGES, hit.seq - NEAR_MESSAGES);
       const anchor = anchorAtQuestion(hit, log, this.messages);
       const last = log.messages.find(({ seq }) => seq === anchor?.seq);
       if (anchor && last) return { conversation, info, log, anchor, last };
@@ -202,7 +201,9 @@ export class AppScope {
   }
 
   conversation(context: string): StoredConversation {
-    return new StoredConversation(this.#running.parts, context, this.#call.client);
+    const { client, body } = this.#call;
+    const request = { bytes: body.messageBytes, messages: this.messages.length };
+    return new StoredConversation(this.#running.parts, context, { client, request });
   }
 
   /**
@@ -223,4 +224,9 @@ export class AppScope {
     this.#call.ownIds.push(id);
     return id;
   }
+}
+
+/** The newest `count` messages. If they exceed the bound, also some from `fromSeq` on. */
+async function reachingTo({ log }: StoredConversation, count: number, fromSeq: number) {
+  return log.search(await log.end(count), count, fromSeq);
 }

@@ -55,7 +55,7 @@ export function mayBeAnybodys(history: readonly ItemMessage[], end = history.len
 /** The family of these contexts (`familyOf`); undefined unless they all have the same one. */
 export async function commonFamily({ parts, call }: RunningCall, contexts: readonly string[]) {
   const reads = contexts.map(async (context) => {
-    const conversation = new StoredConversation(parts, context, call.client);
+    const conversation = new StoredConversation(parts, context, call);
     return familyOf({ conversation, info: await conversation.info() });
   });
   const families = await Promise.all(reads);
@@ -95,11 +95,11 @@ export async function sharesOnlyOpening(
   const beginsAlike = (later: readonly StoredMessage[]) =>
     next !== undefined && itemsOf(later.filter((each) => each.seq > seq))[0]?.key === next.key;
   if (beginsAlike(log.messages)) return false;
-  const near = await conversation.logEnd(log.messages.length + NEAR_MESSAGES);
+  const near = await conversation.log.extend(log, log.messages.length + NEAR_MESSAGES);
   const stored = near.messages.filter((each) => each.seq <= seq);
   if (!near.isWhole || !isOpening(stored, request)) return false;
   // A retry repeats a question that was removed, because the model had not answered it.
-  const removed = await conversation.removedMessages(info.last_seq);
+  const removed = await conversation.log.removed(info.last_seq);
   const nextSeq = log.messages.find((each) => each.seq > seq)?.seq ?? info.last_seq + 1;
   const between = removed.filter((each) => each.seq < nextSeq);
   const removals = Map.groupBy(between, (each) => each.replaced_at_version);

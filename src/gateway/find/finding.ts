@@ -14,7 +14,8 @@ import type {
 } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { keyOf, type Choices, type Receipt } from '../end/receipt.ts';
-import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
+import type { WritePlan } from '../plan/log-changes.ts';
+import type { ReadLog } from './log-reader.ts';
 import { markOf } from '../plan/retries.ts';
 import type { Answer } from '../protocols/protocol.ts';
 import type { LogDigester } from './log-digest.ts';
@@ -31,7 +32,7 @@ export interface Found {
   readonly conversation: StoredConversation;
   /** Null if the context does not exist yet. */
   readonly info: ContextInfo | null;
-  readonly log: LogEnd;
+  readonly log: ReadLog;
 }
 
 export interface PlannedTurn extends Found {

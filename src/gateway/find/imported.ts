@@ -25,7 +25,7 @@ import { nullIfGone, StoredConversation } from './stored-conversation.ts';
  * Most messages read to mark a chat, since each batch of an import reads it again. A longer chat is
  * marked only by the texts of its answers.
  */
-const READ_MAX = 1000;
+const READ = { messages: 1000, bytes: 16 * 1024 * 1024 };
 const FLAG_CHARS = 22;
 /**
  * A dummy question that is appended to a log, so that its last answer is not taken for a prefill.
@@ -98,13 +98,13 @@ export async function markImported(
 ): Promise<void> {
   const { store, logger } = parts;
   const mark = async () => {
-    const conversation = new StoredConversation(parts, context, client);
+    const conversation = new StoredConversation(parts, context, { client, request: READ });
     const info = await conversation.info();
     if (info === null || !isWholeChat(info)) return;
     const labels = { ...info.retained, ...info.metadata };
     const scope = ImportedScope.of(tenantOf(context), labels);
     if (scope === null || !isTrustedBy(stringFrom(labels['app']))) return;
-    const answers = markedAnswers(scope, await conversation.logEnd(READ_MAX));
+    const answers = markedAnswers(scope, await conversation.log.end(READ.messages));
     const added = answers.filter(({ seq }) => seq >= fromSeq);
     // The flag goes first, because a context never evicts its first marks.
     if (fromSeq === 1) added.unshift({ seq: 0, marks: [scope.flag] });

@@ -53,7 +53,7 @@ import { NEAR_MESSAGES, sharesOnlyOpening } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { isPlainTurn } from './plain-turn.ts';
-import { EMPTY_LOG } from './stored-conversation.ts';
+import { EMPTY_LOG } from './log-reader.ts';
 import { detachedKeyOf, indexKeysOf, type HistoryHasher } from './fingerprints.ts';
 import { withChoice } from './taken-choice.ts';
 
@@ -317,7 +317,7 @@ export class AppSearch {
     // Search beyond the fork's last message: on a retry the fork exists already, and the first
     // attempt may have appended its question and answer after the anchor.
     const count = this.#messages.length - anchor.answer.end + NEAR_MESSAGES;
-    const copy = (await this.#scope.conversation(id).logEnd(count)).messages.findLast(
+    const copy = (await this.#scope.conversation(id).log.end(count)).messages.findLast(
       (each) =>
         each.inserted_at === last.inserted_at &&
         isDeepStrictEqual(receiptOf(each), receiptOf(last)),
@@ -334,7 +334,7 @@ export class AppSearch {
   async #newDetached(found: Anchored) {
     const { conversation, log, last } = found;
     const marked = flagStored(log, this.#requestIn(found));
-    const spoken = marked.some(bareAudioId) ? await conversation.logEnd(2 * COPIED_MAX) : log;
+    const spoken = marked.some(bareAudioId) ? await conversation.log.end(2 * COPIED_MAX) : log;
     const messages = withTranscripts(spoken.messages, marked);
     const family = this.#familyAt(found);
     if (messages.length <= COPIED_MAX) return this.#newConversation(messages, { family });
@@ -387,7 +387,7 @@ export class AppSearch {
     const conversation = this.#scope.conversation(id);
     // The context can exist already only if its id derives from an Idempotency-Key.
     const info = this.#call.idempotencyKey === null ? null : await conversation.info();
-    const log = info === null ? EMPTY_LOG : await conversation.logEnd(1);
+    const log = info === null ? EMPTY_LOG : await conversation.log.end(1);
     const found = { conversation, info, log };
     const earlier = this.#earlierAnswer(found);
     if (earlier !== null) return earlier;

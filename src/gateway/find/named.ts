@@ -17,18 +17,24 @@ import type { ModelCall } from '../call.ts';
 import { receiptOf, type Receipt } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { itemsOf } from '../plan/history.ts';
-import { promptOf, type LogEnd, type TurnRequest, type WritePlan } from '../plan/log-changes.ts';
+import { promptOf, type TurnRequest, type WritePlan } from '../plan/log-changes.ts';
 import { replacerOf } from '../plan/replaceable.ts';
 import { identityOf } from '../plan/retries.ts';
-import { isCallersSideRequest, planCallersTurn, type RoomRequest } from '../plan/rooms.ts';
+import {
+  isCallersSideRequest,
+  planCallersTurn,
+  wasShared,
+  type RoomRequest,
+} from '../plan/rooms.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { familyOfSummary } from './compacted.ts';
 import { familyOf, fieldsOf, fork } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Aside, Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { LogDigests } from './log-digest.ts';
+import { EMPTY_LOG, type ReadLog } from './log-reader.ts';
 import { isPlainTurn } from './plain-turn.ts';
-import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
+import { StoredConversation } from './stored-conversation.ts';
 
 /** Messages that are read beyond the number of those in the request. */
 const SLACK = 16;
@@ -42,6 +48,14 @@ interface Search {
   readonly conversation: StoredConversation;
   readonly messages: readonly SentMessage[];
   readonly digests: LogDigests | null;
+  /** The last read of the log. It serves the next plan too, if the context has not changed. */
+  read?: Read;
+}
+
+interface Read extends Pick<TurnRequest, 'match'> {
+  /** The context's version; null if it does not exist. */
+  readonly version: number | null;
+  log: ReadLog;
 }
 
 /**
@@ -66,7 +80,8 @@ export async function* findNamed(running: RunningCall, named: string): Findings 
   const arrivedAt = parts.store.now();
   const isNew = call.destination.kind === 'new' && call.isAside !== true;
   const { context = named, metadata } = isNew ? await afterSummary(running, messages) : {};
-  const conversation = new StoredConversation(parts, context, call.client);
+  const request = { bytes: call.body.messageBytes, messages: messages.length };
+  const conversation = new StoredConversation(parts, context, { client: call.client, request });
   if (call.isAside === true) {
     const info = await conversation.info();
     await assertUsable(call, conversation, info);
@@ -169,12 +184,16 @@ interface ContextState {
 
 /** Chooses the call's next step. It writes nothing, so the state may be stale. */
 async function decide(
-  { call, conversation, messages, digests }: Search,
+  search: Search,
   { info, arrival, drafts: known }: ContextState,
 ): Promise<Decision> {
+  const { call, conversation, messages, digests } = search;
   const { mode, isRetry, previous, isAside } = call;
   await assertUsable(call, conversation, info);
-  const { log, match } = await readLog({ conversation, info }, messages, digests);
+  const version = info?.version ?? null;
+  if (search.read?.version !== version) search.read = { ...(await readLog(search, info)), version };
+  const { read } = search;
+  const { log, match } = read;
   const found = { conversation, info, log };
   const request = {
     messages,
@@ -195,7 +214,7 @@ async function decide(
   if (isBusy(drafts, call, info)) return { kind: 'wait' };
 
   const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;
-  const plan = await planIn(found, { ...request, afterSeq });
+  const plan = await planIn(conversation, read, { ...request, afterSeq });
   if (plan.kind === 'replay') return { ...plan, conversation };
   if (plan.kind === 'fork') return { ...plan, found };
   const before = receiptOf(log.messages.findLast(receiptOf));
@@ -247,15 +266,11 @@ async function assertUsable(
  * Reads as many messages of the log as the request may repeat. If a digest proves that the request
  * begins with the whole log (log-digest.ts), only the last few are read.
  */
-async function readLog(
-  { conversation, info }: Omit<Found, 'log'>,
-  messages: readonly SentMessage[],
-  digests: LogDigests | null,
-): Promise<{ log: LogEnd } & Pick<TurnRequest, 'match'>> {
+async function readLog({ conversation, messages, digests }: Search, info: ContextInfo | null) {
   if (info === null) return { log: EMPTY_LOG };
   const count = messages.length + SLACK;
+  const log = await conversation.log.end(digests === null ? count : SLACK);
   if (digests !== null) {
-    const log = await conversation.logEnd(SLACK);
     const match = digests.match(info, log);
     // If the request has more system messages than the log, a short log is stored again behind the
     // new prompt (`withLongerPrompt`). That needs all its messages, so the digest is not enough.
@@ -265,13 +280,17 @@ async function readLog(
     // would not treat it as whole. A digest match must not change that.
     if (match !== null && !mayMove && match.logLength < count) return { log, match };
   }
-  return { log: await conversation.logEnd(count) };
+  return { log: await conversation.log.extend(log, count) };
 }
 
-async function planIn({ conversation, log }: Found, request: RoomRequest) {
-  let plan = planCallersTurn(log, request);
-  while (plan.kind === 'readMore')
-    plan = planCallersTurn(await conversation.logEnd(plan.count), request);
+async function planIn(conversation: StoredConversation, read: Read, request: RoomRequest) {
+  // A room is never rewound over unread messages, which may be other people's.
+  const fromSeq = wasShared(request) ? null : (request.afterSeq ?? 1);
+  let plan = planCallersTurn(read.log, request);
+  while (plan.kind === 'readMore') {
+    read.log = await conversation.log.search(read.log, plan.count, fromSeq);
+    plan = planCallersTurn(read.log, request);
+  }
   return plan;
 }
 

@@ -15,16 +15,13 @@ import type {
   StoredMessage,
   WindowFormat,
 } from '../../service/index.ts';
-import { isSystem, PROMPT_MAX, promptOf, type LogEnd } from '../plan/log-changes.ts';
 import type { Answer, Window } from '../protocols/protocol.ts';
 import { receiptOf } from '../end/receipt.ts';
+import { lastContents, LogReader, type RequestSize } from './log-reader.ts';
 
 /** Size of the first page when searching for a response. Later pages grow to MESSAGES_MAX. */
 const FIRST_PAGE = 16;
-/** Default guess for a system prompt's length in messages. Nearly all prompts are within it. */
-const SHORT_PROMPT = 3;
-
-export const EMPTY_LOG: LogEnd = { prompt: [], messages: [], isWhole: true };
+const PAGE_BYTES = 256 * 1024;
 
 /** A `catch` handler for a candidate conversation: returns null if it is gone or unreadable. */
 export const nullIfGone = nullOn(
@@ -35,12 +32,20 @@ export const nullIfGone = nullOn(
   'context_lost',
 );
 
+interface Reader {
+  readonly client: ClientName;
+  /** The request that the log is compared with. Its size bounds the reads (log-reader.ts). */
+  readonly request?: RequestSize;
+}
+
 export class StoredConversation {
   readonly context: string;
   readonly #reads: ContextService['typed'];
   readonly #summaries: ContextService['summaries'];
   readonly #records: ContextService['records'];
   readonly #windows: Reading['windows'];
+  readonly #request: RequestSize;
+  #windowTokens = 0;
   /**
    * Options for all reads. They are linearizable until a version of the context is known. From then
    * on, any replica that has reached that version may answer.
@@ -52,8 +57,9 @@ export class StoredConversation {
   constructor(
     { store, windows }: Pick<GatewayParts, 'store' | 'windows'>,
     context: string,
-    client: ClientName,
+    { client, request = { bytes: 0, messages: 0 } }: Reader,
   ) {
+    this.#request = request;
     this.#reads = store.typed;
     this.#summaries = store.summaries;
     this.#records = store.records;
@@ -68,7 +74,19 @@ export class StoredConversation {
       .info(this.context, consistency)
       .catch(nullOn('context_not_found'));
     if (info !== null) this.reached(info.version);
+    this.#windowTokens = info?.windowTokens ?? 0;
     return info;
+  }
+
+  /** Reads of the log, bounded by the request and by the window of the last `info`. */
+  get log(): LogReader {
+    const sizes = { request: this.#request, windowTokens: this.#windowTokens };
+    return new LogReader({
+      reads: this.#reads,
+      context: this.context,
+      reading: this.#reading,
+      ...sizes,
+    });
   }
 
   /** The times of the last erasure and the last append. Null if the context is gone. */
@@ -99,20 +117,6 @@ export class StoredConversation {
     );
   }
 
-  /**
-   * The system prompt, and at least `count` of the newest messages if there are so many.
-   * `promptLength` is a guess that saves reading if it is right, and changes no result.
-   */
-  async logEnd(count: number, promptLength = SHORT_PROMPT): Promise<LogEnd> {
-    const { messages, isWhole, mayHaveFiles } = await this.#newest(count);
-    // The system prompt is compared including file contents, so it is read again with its files
-    // inline if it may have any. The other messages are compared without file contents.
-    const prompt = isWhole && !mayHaveFiles ? promptOf(messages) : await this.#prompt(promptLength);
-    const promptEnd = prompt.at(-1)?.seq ?? 0;
-    const others = messages.filter(({ seq }) => seq > promptEnd);
-    return { prompt, messages: others, isWhole: isWhole || others.length < messages.length };
-  }
-
   /** Reads the context's window. If `budgetTokens` is null, the context's own budget applies. */
   async window(
     format: WindowFormat,
@@ -128,26 +132,14 @@ export class StoredConversation {
 
   /** What the record of a request may copy from. */
   sources(query: Omit<SourcesQuery, 'toSeq'>) {
-    const whole = { ...query, toSeq: Number.MAX_SAFE_INTEGER, seqs: this.#recalledSeqs };
+    const bounds = { toSeq: Number.MAX_SAFE_INTEGER, bytesMax: this.log.endBytes };
+    const whole = { ...query, ...bounds, seqs: this.#recalledSeqs };
     return this.#records.sources(this.context, whole, this.#reading.freshness);
   }
 
   /** The stored summaries and their sources. */
   summaries(query: SummariesQuery) {
     return this.#summaries.stored(this.context, query, this.#reading);
-  }
-
-  /**
-   * The removed messages among the last MESSAGES_MAX seqs. Empty if they are in the archive and the
-   * archive is down.
-   */
-  async removedMessages(lastSeq: number): Promise<StoredMessage[]> {
-    const fromSeq = Math.max(1, lastSeq + 1 - MESSAGES_MAX);
-    const page = this.#page({ fromSeq, limit: MESSAGES_MAX, files: 'links', all: true });
-    const messages = (await page.catch(nullIfUnreadable))?.messages ?? [];
-    return lastContents(messages).filter(
-      ({ replaced_at_version }) => replaced_at_version !== undefined,
-    );
   }
 
   /** The message at `seq`. Null if there is none, or it was removed. */
@@ -228,7 +220,7 @@ export class StoredConversation {
     let seqs: number[] = [];
     let fromSeq = place?.context === plainId(this.context) ? place.seq : null;
     for (let limit = FIRST_PAGE; fromSeq !== null; limit = Math.min(MESSAGES_MAX, 4 * limit)) {
-      const page = await this.#page({ fromSeq, limit, files: 'links' }).catch(
+      const page = await this.#page({ fromSeq, limit, bytesMax: PAGE_BYTES, files: 'links' }).catch(
         nullOn('context_not_found'),
       );
       for (const message of page?.messages ?? []) {
@@ -247,34 +239,6 @@ export class StoredConversation {
     );
   }
 
-  async #newest(count: number) {
-    let messages: StoredMessage[] = [];
-    let isWhole = false;
-    let mayHaveFiles = false;
-    for (let pageSize = MESSAGES_MAX; !isWhole && messages.length < count;) {
-      const limit = Math.min(pageSize, count - messages.length);
-      const toSeq = (messages[0]?.seq ?? Number.MAX_SAFE_INTEGER) - 1;
-      const reading = this.#tail({ toSeq, limit, files: 'links' });
-      const page = await (limit > 1 ? reading.catch(nullOn('payload_too_large')) : reading);
-      if (page === null) {
-        pageSize = limit >> 1;
-        continue;
-      }
-      messages = page.messages.concat(messages);
-      isWhole = page.messages.length < limit || page.messages[0]?.seq === 1;
-      mayHaveFiles = page.mayHaveFiles;
-    }
-    return { messages, isWhole, mayHaveFiles };
-  }
-
-  async #prompt(likelyLength: number): Promise<StoredMessage[]> {
-    const limit = likelyLength + 1;
-    const { messages } = await this.#page({ fromSeq: 1, limit, files: 'inline' });
-    const mayGoOn = messages.length === limit && limit < PROMPT_MAX && messages.every(isSystem);
-    if (!mayGoOn) return promptOf(messages);
-    return this.#prompt(likelyLength < SHORT_PROMPT ? SHORT_PROMPT : PROMPT_MAX - 1);
-  }
-
   #page(range: Parameters<ContextService['typed']['page']>[1]) {
     return this.#reads.page(this.context, range, this.#reading);
   }
@@ -282,12 +246,4 @@ export class StoredConversation {
   #tail(range: Parameters<ContextService['typed']['tail']>[1]) {
     return this.#reads.tail(this.context, range, this.#reading);
   }
-}
-
-/**
- * Keeps only the latest content of each message. A page read with `all` lists an edited message
- * once for each content that it has had, oldest first.
- */
-function lastContents(messages: readonly StoredMessage[]): StoredMessage[] {
-  return messages.filter(({ seq }, i) => messages[i + 1]?.seq !== seq);
 }

@@ -193,6 +193,27 @@ export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): O
   return { ...overlapFrom(log, sent, best.from), hasGap: best.from > 0 };
 }
 
+/**
+ * Corrects an overlap with a log whose middle is unread. The log's items from `unreadAt` on are its
+ * newest. The request may go on through the unread part, which must then not be stored again.
+ */
+export function sparingUnread(
+  log: readonly Item[],
+  sent: readonly Item[],
+  { unreadAt, ...overlap }: Overlap & { readonly unreadAt: number },
+): Overlap {
+  const { kept, known } = overlap;
+  if (kept > unreadAt) return kept - known < unreadAt ? { ...overlap, hasGap: true } : overlap;
+  if (!sent.slice(known).some(({ isAnswer }) => isAnswer)) return overlap;
+  const newest = new Set(log.slice(unreadAt).map(({ key }) => key));
+  const found = sent.findLastIndex(({ isAnswer, key }) => isAnswer && newest.has(key)) + 1;
+  if (found > known) {
+    const { end } = bestMatch(log.slice(unreadAt), sent.slice(0, found));
+    return { ...common(log, sent, { kept: unreadAt + end, known: found }), hasGap: true };
+  }
+  return known > 0 && kept === unreadAt ? { kept: log.length, known, hasGap: true } : overlap;
+}
+
 /** Whether the request, up to and including its newest answer, is a prefix of the log. */
 export function opensLog(log: readonly Item[], sent: readonly Item[]): boolean {
   return matching(log, sent, 0) > sent.findLastIndex(({ isAnswer }) => isAnswer);

@@ -16,6 +16,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import type { Displaced, StoredMessage, TurnWrite } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { CHARS_PER_TOKEN } from './budgets.ts';
+import { isChanceMatch } from './chance-matches.ts';
 import { answerBefore, assertCallsKnown, otherChoice } from './choices.ts';
 import { copiesAmong, copyOf, possibleOriginals, withTimesOf } from './copies.ts';
 import { startOfEqualWords } from './equal-words.ts';
@@ -38,8 +39,13 @@ export interface LogEnd {
   readonly prompt: readonly StoredMessage[];
   /** The newest messages after the prompt. */
   readonly messages: readonly StoredMessage[];
-  /** `messages` reaches back to the prompt. */
+  /** `messages` has all messages after the prompt. */
   readonly isWhole: boolean;
+  /**
+   * Set if no more may be read (find/log-reader.ts). The unread messages follow this seq: `messages`
+   * has some older ones, where the request may begin, and then the newest.
+   */
+  readonly unreadAfter?: number;
 }
 
 export interface TurnRequest extends Attempt {
@@ -152,7 +158,7 @@ export function planChanges(stored: LogEnd, request: TurnRequest): Plan {
   if ('kind' in resolved) return resolved;
   const { sent, isFilledIn } = resolved;
   const firstSeq = log.messages[0]?.seq ?? 0;
-  if (request.afterSeq !== null && !log.isWhole && firstSeq > request.afterSeq)
+  if (request.afterSeq !== null && !isSearched(log) && firstSeq > request.afterSeq)
     return { kind: 'readMore', count: 4 * stored.messages.length };
   const fork = planFork(log, sent, request);
   if (fork !== null) return fork;
@@ -332,14 +338,29 @@ function itemAfter(log: LogEnd, stored: Items['stored'], seq: number): number {
   return stored.findLastIndex(({ owner }) => (log.messages[owner]?.seq ?? 0) <= seq) + 1;
 }
 
-function overlapOf(
-  log: LogEnd,
-  { stored, sent, choice }: Items & { readonly choice: number },
-  { mode, afterSeq }: TurnRequest,
-): history.Overlap | null {
+type Compared = Items & { readonly choice: number };
+
+function overlapOf(log: LogEnd, items: Compared, { mode, afterSeq }: TurnRequest) {
+  const { stored, sent, choice } = items;
   if (afterSeq !== null) return history.overlapFrom(stored, sent, itemAfter(log, stored, afterSeq));
   const hasAnswer = sent.some(({ isAnswer }) => isAnswer);
   if (mode === 'new' || (mode === 'any' && !hasAnswer)) return history.overlapOfNew(stored, sent);
+  let overlap = overlapOfHistory(log, items, mode);
+  if (overlap === null) return null;
+  if (log.unreadAfter !== undefined) {
+    const unreadAt = itemAfter(log, stored, log.unreadAfter);
+    overlap = history.sparingUnread(stored, sent, { ...overlap, unreadAt });
+  }
+  const isNew = mode === 'any' && choice === -1 && isChanceMatch(log.messages, items, overlap);
+  return isNew ? history.overlapOfNew(stored, sent) : overlap;
+}
+
+/** Null if more of the log must be read first. */
+function overlapOfHistory(
+  log: LogEnd,
+  { stored, sent, choice }: Compared,
+  mode: Turn['mode'],
+): history.Overlap | null {
   // The previous request had the whole history. If this request is no longer than that one, the
   // program has gone back in its history, as for an edit or a regeneration.
   const sentBefore = receiptOf(log.messages.findLast(receiptOf))?.history ?? 0;
@@ -363,12 +384,9 @@ function overlapOfTail({ stored, sent }: Items, choice: number): history.Overlap
   return history.overlapBeforeAnswer(stored, sent, count) ?? history.overlapOfTail(stored, sent);
 }
 
-/**
- * Whether reading more of the log is pointless: it was read whole, or up to SEARCHED_MAX. The
- * margin of MESSAGES_MAX allows for the messages that `withoutBrokenAnswer` has dropped.
- */
-export function isSearched({ isWhole, messages }: LogEnd): boolean {
-  return isWhole || messages.length >= SEARCHED_MAX - MESSAGES_MAX;
+/** Whether the log has been read whole, or as far as a call may read it. */
+export function isSearched({ isWhole, unreadAfter }: LogEnd): boolean {
+  return isWhole || unreadAfter !== undefined;
 }
 
 interface Comparison extends Shared {
@@ -433,7 +451,7 @@ export function promptEdits(
 function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
   const { stored, request, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
   const leastLength = request.match?.logLength ?? stored.messages.length;
-  if (!stored.isWhole && leastLength <= MESSAGES_MAX)
+  if (!isSearched(stored) && leastLength <= MESSAGES_MAX)
     return { kind: 'readMore', count: MESSAGES_MAX + 1 };
   if (!stored.isWhole || prompt.length + keptCount > MESSAGES_MAX)
     return withUnstoredPrompt(comparison);

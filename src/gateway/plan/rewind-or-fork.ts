@@ -40,14 +40,16 @@ export function planOpening(messages: readonly SentMessage[]): AppPlan {
   return { kind: 'write', ...unchanged, ...added, hasPrompt: true };
 }
 
-/** Plans a turn after its anchor. `log` must have all messages from the anchor on. */
+/** Plans a turn after its anchor. `log` must have the anchor and its newest messages. */
 export function planAfter(
   log: LogEnd,
   request: AnchoredRequest & { readonly mayWrite: boolean; readonly person: string },
 ): AppPlan | Extract<Plan, { kind: 'fork' }> {
   const { keptSeq, removed, added } = overlapAfter(log, request);
   const isOwn = removed.every(({ author = request.person }) => author === request.person);
-  if (removed.length > 0 && (!request.mayWrite || !isOwn || !isOneExchange(removed))) {
+  const isAllRead = (log.unreadAfter ?? 0) < keptSeq;
+  const mayRewind = request.mayWrite && isOwn && isAllRead && isOneExchange(removed);
+  if (removed.length > 0 && !mayRewind) {
     return { kind: 'fork', atSeq: keptSeq };
   }
   const prompt = promptOf(request.messages);

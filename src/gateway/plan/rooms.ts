@@ -83,7 +83,7 @@ function planSharedTurn(log: LogEnd, request: RoomRequest): Plan {
 }
 
 /** Whether somebody besides the caller has written, even if those messages are gone. */
-function wasShared({ people, person }: RoomRequest): boolean {
+export function wasShared({ people, person }: RoomRequest): boolean {
   const { hasAuthors = false, asker = '' } = people ?? {};
   return hasAuthors && (asker === '' || ![asker, ''].includes(person));
 }

@@ -51,7 +51,7 @@ export function pausedTurnOf(
   const cached = parts.pauses.get(pauseKey(call, token));
   if (cached !== undefined) {
     const { recipe, context } = cached;
-    return { recipe, conversation: new StoredConversation(parts, context, client) };
+    return { recipe, conversation: new StoredConversation(parts, context, { client }) };
   }
   const paused = log.messages
     .map(receiptOf)

@@ -2,13 +2,12 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { LogDigests } from '../../../src/gateway/find/log-digest.ts';
-import { StoredConversation } from '../../../src/gateway/find/stored-conversation.ts';
 import { say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { assistant, system, type Message } from '../apps/setup.ts';
 import { startGateway, user } from './setup.ts';
 
-const { model, url, get, stored } = await startGateway();
+const { model, url, node, get, stored } = await startGateway();
 const OPENING = Array.from({ length: 40 }, (_, i) => [user(`Q${i}`), assistant(`A${i}`)]).flat();
 const EDIT = { message: user('Edited') };
 
@@ -69,9 +68,9 @@ async function play(t: TestContext, id: string, change: Change) {
   await chat.ask();
   await change(chat);
   await chat.ask();
-  const { mock } = t.mock.method(StoredConversation.prototype, 'logEnd');
+  const { mock } = t.mock.method(node.store.typed, 'tail');
   await chat.ask();
-  const readCount = Math.max(...mock.calls.map(({ arguments: [count] }) => count));
+  const readCount = mock.calls.reduce((sum, { arguments: [, { limit }] }) => sum + limit, 0);
   mock.restore();
   const { version } = await get(chat.id);
   return { readCount, result: { version, log: await stored(chat.id), prompts: chat.prompts } };

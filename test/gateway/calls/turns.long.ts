@@ -19,7 +19,8 @@ const sent = (member = 'messages') => textsOf(model.seen.at(-1)?.body[member]);
 const says = (...texts: string[]) =>
   model.next.push(...texts.map((text) => (seen: Seen) => say(seen, text)));
 const nextCall = () => new Promise<Seen>((resolve) => model.next.push(resolve));
-const conversationOf = (id: string) => new StoredConversation(node, id, () => 'program');
+const conversationOf = (id: string) =>
+  new StoredConversation(node, id, { client: () => 'program' });
 const RETRY = { 'x-stainless-retry-count': '1' };
 
 test('a turn waits unless it is the retry of the open one', async (t) => {
@@ -107,7 +108,7 @@ test('an erasure reaches the copies in each command of a long question', async (
   await post('batches', chat(1003));
   await post('batches', [system('S'), ...chat(1003)], { 'fastpaca-history': 'whole' });
   for (const seq of [999, 1000]) await call(at(`batches/messages/${seq}?erase=true`), 'DELETE');
-  const { messages } = await conversationOf('batches').logEnd(7);
+  const { messages } = await conversationOf('batches').log.end(7);
   assert.deepEqual(
     messages.slice(0, -1).map(({ parts }) => parts[0]?.['text']),
     ['995', '996', '997', '1000', '1001', '1002'],
@@ -117,9 +118,9 @@ test('an erasure reaches the copies in each command of a long question', async (
 test('a system prompt of many messages is found before a long log', async () => {
   const prompt = ['a', 'b', 'c', 'd', 'e'].map(system);
   await post('prompts', [...prompt, ...chat(41)]);
-  const log = await conversationOf('prompts').logEnd(3);
+  const log = await conversationOf('prompts').log.end(3);
   assert.deepEqual([log.prompt.length, log.messages.length, log.isWhole], [5, 3, false]);
-  const more = await conversationOf('prompts').logEnd(43);
+  const more = await conversationOf('prompts').log.end(43);
   assert.deepEqual([more.messages.length, more.isWhole], [42, true]);
 });
 
@@ -133,27 +134,27 @@ test('the end of a log is read in smaller pages if one is too large', async (t) 
       ? Promise.reject(new ApiError('payload_too_large', ''))
       : tail(...given),
   );
-  const { messages, isWhole } = await conversationOf('pages').logEnd(10);
+  const { messages, isWhole } = await conversationOf('pages').log.end(10);
   assert.deepEqual(
     [messages.map(({ seq }) => seq), isWhole],
     [[1, 2, 3, 4, 5, 6, 7, 8, 9, 10], true],
   );
   limitMax = 0;
-  await assert.rejects(conversationOf('pages').logEnd(10), { code: 'payload_too_large' });
+  await assert.rejects(conversationOf('pages').log.end(10), { code: 'payload_too_large' });
 });
 
 test('a log whose first messages were removed is read to its beginning', async () => {
   await post('rewound', chat(3));
   await post('rewound', [user('Other')], { 'fastpaca-history': 'whole', 'fastpaca-task': '' });
   const conversation = conversationOf('rewound');
-  assert.equal((await conversation.logEnd(10)).isWhole, true);
+  assert.equal((await conversation.log.end(10)).isWhole, true);
   assert.equal(await conversation.message(7), null);
 });
 
 test('the former content of an edited message does not count as removed', async (t) => {
   await post('edited', [system('S'), ...chat(3)]);
   await post('edited', [system('T'), ...chat(2), user('Other')]);
-  const removed = () => conversationOf('edited').removedMessages(7);
+  const removed = () => conversationOf('edited').log.removed(7);
   assert.deepEqual(
     (await removed()).map(({ seq }) => seq),
     [4, 5],

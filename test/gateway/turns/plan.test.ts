@@ -5,7 +5,6 @@ import {
   isSideRequest,
   planTurn,
   promptOf,
-  SEARCHED_MAX,
   type LogEnd,
   type Plan,
   type TurnRequest,
@@ -63,17 +62,19 @@ function messagesOf(words: string): ItemMessage[] {
   });
 }
 
-/** A log that begins with `…` has ten older messages, which were not read. */
+/** `…` opens a log that has ten older messages, not read yet. `~` stands for ten that no call may read. */
 function logOf(words: string): LogEnd {
-  const isWhole = !words.startsWith('…');
-  const all = messagesOf(words.replace('…', '')).map((message, i) => ({
+  const isWhole = !/[…~]/.test(words);
+  const before = messagesOf(words.split(/[…~]/)[0] ?? '').length;
+  const all = messagesOf(words.replace(/[…~]/, '')).map((message, i) => ({
     ...message,
-    seq: i + (isWhole ? 1 : 11),
+    seq: i + (i < before ? 1 : 11),
     version: 0,
     inserted_at: '',
   }));
   const prompt = promptOf(all);
-  return { prompt, messages: all.slice(prompt.length), isWhole };
+  const log = { prompt, messages: all.slice(prompt.length), isWhole };
+  return words.includes('~') ? { ...log, unreadAfter: before } : log;
 }
 
 function requestOf(words: string, more: Partial<TurnRequest>): TurnRequest {
@@ -141,7 +142,52 @@ const TABLE: readonly [
     'Q1 A1 Q9 A2 Q3 A3 Q4',
     'rewind to 2, | Q9 A2=4 Q3=5 A3=6 Q4 (whole)',
   ],
-  ['another history', 'Q1 A1', 'Q8 A8 Q9', 'rewind to 0, | Q8 A8 Q9 (whole)'],
+  ['another history', 'Q1 A1', 'Q8 A8 Q9', '| Q8 A8 Q9'],
+  ['the same, said to be whole', 'Q1 A1', 'Q8 A8 Q9', 'rewind to 0, | Q8 A8 Q9 (whole)', WHOLE],
+  ['a notice of the program', 'Q1 A1:s Q2 A2:t', 'A9 Q3', '| A9 Q3'],
+  ['a notice after an open question', 'Q1', 'A9 Q3', '| A9 Q3'],
+  ['a notice before an earlier question', 'Q1 A1 Q2 A2', 'A9 Q1', '| A9 Q1'],
+  ['the same notice again', 'Q1 A1:s A9 Q2 A2:t', 'A9 Q3', '| A9 Q3'],
+  ['a notice that opened the log', 'A9 Q1 A1:s#2 Q2 A2:t', 'A9 Q3', '| A9 Q3'],
+  ['a regeneration after a notice', 'Q1 A1:s A9 Q2 A2:t', 'A9 Q2', 'rewind to 4, |'],
+  ['an edit after a greeting', 'A9 Q1 A1:s#2 Q2 A2:t#4', 'A9 Q3', 'rewind to 1, | Q3 (whole)'],
+  ['a call of the program', 'Q1 A1:s', 'Q2 C1 R1', '| Q2 C1 R1'],
+  ['the same after an earlier question', 'Q1 A1:s Q2 A2:t', 'Q1 C1 R1', '| Q1 C1 R1'],
+  ['the same after the last question', 'Q1 A1:s Q2 A2:t', 'Q2 C1 R1', '| Q2 C1 R1'],
+  ['the same call again', 'Q1 C1 R1 A1:s Q2 A2:t', 'C1 R1 Q3', '| C1 R1 Q3'],
+  ['an edit after an answer of the model', 'Q1 A1:s Q2 A2:t', 'A1 Q3', 'rewind to 2, | Q3'],
+  ['an edit after a rewritten answer', 'Q0 A0 Q1 A1 Q2 A2:t', 'Q1 A1 Q3', 'rewind to 4, | Q3'],
+  ['an early edit, before unread messages', 'Q1 A1 Q2 ~ Q8 A8', 'Q1 A1 Q3', 'rewind to 2, | Q3'],
+  ['a history through unread messages', 'Q1 A1 ~ A8', 'Q1 A1 Q8 A8 Q9', '| Q9 (own history)'],
+  ['the same, said to be whole', 'Q1 ~ A8', 'Q1 A1 Q8 A8 Q9', '| Q9 (own history)', WHOLE],
+  ['the same with an early edit', 'Q1 A1 ~ A8', 'Q2 A1 Q8 A8 Q9', '| Q9 (own history)'],
+  [
+    'the same with another last answer',
+    'Q1 ~ A7 Q8 A8',
+    'Q1 A1 Q7 A7 Q8 A9 Q9',
+    'rewind to 13, | A9 Q9 (own history)',
+  ],
+  [
+    'a history that ends among unread messages',
+    'Q1 A1 ~ A8',
+    'Q1 A1 Q2 A2 Q3',
+    '| Q2 A2 Q3 (own history)',
+  ],
+  [
+    'a history without the unread messages',
+    'Q1 A1 ~ Q8 A8',
+    'Q1 A1 Q8 A8 Q9',
+    '| Q9 (own history)',
+  ],
+  ['a notice, with unread messages', 'Q1 A1 ~ Q8 A8', 'A9 Q9', '| A9 Q9'],
+  [
+    'a response before unread messages',
+    'Q1 A1:s ~ Q8 A8',
+    'Q9',
+    'rewind to 2, | Q9',
+    { afterSeq: 2 },
+  ],
+  ['a first system prompt, with unread messages', 'Q1 ~ A8', 'S Q9', '| Q9'],
   ['a history that the log’s end lacks', '… Q5 A5', 'Q1 A1 Q2', 'read more'],
   ['another system prompt', 'S1 Q1 A1', 'S2 Q2', '1 becomes S2, | Q2'],
   ['a shorter system prompt', 'S1 S2 Q1 A1', 'S1 Q2', '2 becomes nothing, | Q2'],
@@ -245,12 +291,7 @@ const TABLE: readonly [
   ['new messages that repeat the last open one', 'Q1 A1 Q2 Q3', 'Q3 Q4', '| Q4'],
   ['an answered question among new messages', 'Q1 A1', 'Q1 A1', '| Q1 A1', NEW],
   ['a history without the stored system prompt', 'S Q1 A1', 'Q1 A1 Q2', '| Q2'],
-  [
-    'another history under the system prompt',
-    'S Q1 A1',
-    'S Q8 A8 Q9',
-    'rewind to 1, | Q8 A8 Q9 (whole)',
-  ],
+  ['another history under the system prompt', 'S Q1 A1', 'S Q8 A8 Q9', '| Q8 A8 Q9'],
   ['a history that is all that was read', '… Q5 A5', 'Q5 A5 Q6', '| Q6'],
   ['the same, if it is said to be whole', '… Q5 A5', 'Q5 A5 Q6', 'read more', WHOLE],
   [
@@ -287,7 +328,7 @@ const TABLE: readonly [
   ],
   [
     'another answer to a question that returns',
-    'Q1 A1 Q1 A2',
+    'Q1 A1 Q1 A2:s#3',
     'Q1 A9 Q3',
     'rewind to 1, | A9 Q3 (whole)',
   ],
@@ -326,7 +367,7 @@ const TABLE: readonly [
     'rewind to 0, | Q2 A9 (whole)',
     WHOLE,
   ],
-  ['another history that is one answer', 'Q1 A1', 'A9', 'rewind to 0, | A9 (whole)'],
+  ['another history that is one answer', 'Q1 A1', 'A9', '| A9'],
   ['an open question with a file', 'Q1 A1 F1', 'Q1 A1 F2', 'rewind to 2, | F2 (whole)'],
   ['the same with its id', 'Q1 A1 F1', 'Q1 A1 F1', 'rewind to 2, | F1=3 (whole)'],
   ['an answered question with a file', 'F1 A1', 'F1 A1 Q2', '| Q2 (whole)'],
@@ -478,9 +519,7 @@ test("without the right write, a call cannot hide a long log's system prompt", (
 });
 
 test('a search ends at its bound, although the log has older messages', () => {
-  const log = logOf('… A1');
-  const messages = Array(SEARCHED_MAX - 1000).fill(log.messages[0]);
-  assert.throws(() => planTurn({ ...log, messages }, requestOf('&A7', {})), {
+  assert.throws(() => planTurn(logOf('~ A1'), requestOf('&A7', {})), {
     code: 'invalid_request',
   });
 });
