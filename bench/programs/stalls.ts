@@ -9,6 +9,8 @@ import type { NamedCase } from '../../test/support/largest/index.ts';
 import { atLeast, flag, listOf, optional, positive } from '../flags.ts';
 import { MeasuredMachine, type Stall } from '../measure/stalls.ts';
 import { refuse, startProgram, temporary } from '../program.ts';
+import { REQUEST_CASES } from '../requests/cases.ts';
+import { measureRequests } from '../requests/stalls.ts';
 import { figure, tableOf } from '../report/table.ts';
 
 /** The manual's bound. A slower machine is judged by its plain append of the largest size. */
@@ -20,7 +22,8 @@ const { messages, share, only } = startProgram('stalls', {
   only: optional((text) => new RegExp(text), 'regular expression for the titles of the cases'),
 });
 const chosen = CASES.filter(({ title }) => only?.test(title) ?? true);
-if (chosen.length === 0) refuse('--only matches no case');
+const requests = REQUEST_CASES.filter(({ title }) => only?.test(`request: ${title}`) ?? true);
+if (chosen.length + requests.length === 0) refuse('--only matches no case');
 const cases = [...new Set([LARGEST_APPEND, ...chosen])];
 if (messages.some((length) => length % 4 !== 0)) refuse('--messages must be multiples of 4');
 if (share > 1) refuse('--share must be at most 1');
@@ -82,3 +85,4 @@ console.log(`\nA plain append of the largest size stalls for ${figure(baselineMs
 console.log(`Cases above both that and ${STALL_MS_MAX} ms: ${over.length}`);
 for (const { cpuMs, length, one } of over)
   console.log(`- ${figure(cpuMs)} ms; ${length} messages; ${one.title}`);
+if (requests.length > 0) await measureRequests(requests, share);

@@ -40,6 +40,12 @@ const NAME_BYTES_MAX = 1024;
 /** Strings are read byte by byte up to this length; beyond it the native search is faster. */
 const STRING_LOOP_BYTES = 32;
 
+const UNPARSED_CHARS_MIN = 64 * 1024;
+const INVALID = -1;
+/** A number, a boolean, null, or a short string without escapes. */
+const SIMPLE_SCALAR =
+  /"[ !#-[\]-\uffff]{0,256}"|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
+
 export function isObject(value: unknown): value is JsonObject {
   return (
     typeof value === 'object' &&
@@ -225,6 +231,48 @@ export function parseOr(
   } catch {
     return fallback;
   }
+}
+
+/** Whether JSON.parse would accept the text. For a long one it builds no values, which could fill the heap. */
+export function isJson(text: string): boolean {
+  if (text.length < UNPARSED_CHARS_MIN) return parseOr(text, undefined) !== undefined;
+  // The closing bracket of each open level.
+  const closers = new Uint8Array(text.length);
+  let depth = 0;
+  for (let at = afterSpace(text, 0); at !== INVALID;) {
+    const unit = text.charCodeAt(at);
+    const opens = unit === OPEN_OBJECT || unit === OPEN_ARRAY;
+    if (opens) closers[depth++] = unit === OPEN_OBJECT ? CLOSE_OBJECT : CLOSE_ARRAY;
+    at = opens ? at + 1 : scalarEnd(text, at);
+    if (at === INVALID) return false;
+    at = afterSpace(text, at);
+    const before = depth;
+    for (; depth > 0 && text.charCodeAt(at) === closers[depth - 1]; depth--)
+      at = afterSpace(text, at + 1);
+    if (depth === 0) return at === text.length;
+    const isFirst = opens && depth === before;
+    if (!isFirst && text.charCodeAt(at++) !== COMMA) return false;
+    at = afterSpace(text, at);
+    if (closers[depth - 1] === CLOSE_OBJECT) at = afterKey(text, at);
+  }
+  return false;
+}
+
+/** The start of the value behind a key and its colon, or INVALID. */
+function afterKey(text: string, start: number): number {
+  const end = text.charCodeAt(start) === QUOTE ? scalarEnd(text, start) : INVALID;
+  if (end === INVALID) return INVALID;
+  const colon = afterSpace(text, end);
+  return text.charCodeAt(colon) === COLON ? afterSpace(text, colon + 1) : INVALID;
+}
+
+/** Behind the string, number, boolean or null at `start`, or INVALID. */
+function scalarEnd(text: string, start: number): number {
+  SIMPLE_SCALAR.lastIndex = start;
+  if (SIMPLE_SCALAR.test(text)) return SIMPLE_SCALAR.lastIndex;
+  if (text.charCodeAt(start) !== QUOTE) return INVALID;
+  const end = stringEnd(text, start);
+  return parseOr(text.slice(start, end), null) === null ? INVALID : end;
 }
 
 /** Applies a JSON merge patch (RFC 7396), and keeps all spellings. `visit` gets each value that it merges into. */

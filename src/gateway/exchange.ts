@@ -43,6 +43,7 @@ export class Exchange {
 
   /** Throws ApiError only before the response has begun. Later errors are sent in the stream. */
   async run(): Promise<void> {
+    await this.#call.body.parseAhead();
     if (this.#mayAskFirst()) {
       await assertWaiting(this.#call, this.#abort.signal);
       return this.#answer(this.#meter, this.#stored.beginMeanwhile());

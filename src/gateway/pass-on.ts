@@ -5,10 +5,12 @@
 import { createParser } from 'eventsource-parser';
 import { asObject, isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
+import { narrowResponse } from '../ingest/index.ts';
 import { laterUsage } from '../messages/usage-names.ts';
 import { CallMeter, recordInLedger, withInputTokens } from '../models/index.ts';
 import type { Call } from './call.ts';
 import { noteSummary, summaryIn } from './find/compacted.ts';
+import { echoesOf } from './relay/echoes.ts';
 import { maskedAnswer } from './relay/masked-answer.ts';
 import { openai } from './protocols/openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
@@ -70,12 +72,20 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   call.body?.wait();
   const answer = await parts.sender.send(call, sending);
   call.body?.drop();
-  const relay = { vendor, respond: call.respond, meter, signal };
+  const relay = {
+    vendor,
+    respond: call.respond,
+    meter,
+    signal,
+    echoes: echoesOf(protocol, call.body),
+  };
   const { outcome, finish } = await relayAnswer(answer, relay, (given) => {
     if (stream !== null && isStream(given))
       return relayStream(given, { ...relay, ...stream, isVerbatim: true });
     const read = isStream(given) ? lastUsageEvent : recordedMembers;
-    return relayBytes(maskedAnswer(given), relay, (body) => withInputTokens(read(body)));
+    return relayBytes(maskedAnswer(given), relay, async (body) =>
+      withInputTokens(await read(body)),
+    );
   });
   // A GET, such as for the list of models, generates nothing and is not billed.
   if (call.body !== null) {
@@ -113,8 +123,9 @@ function lastUsageEvent(body: Buffer): JsonObject {
  * Parses the RECORDED members of a response. Empty for a body that is no JSON object, such as
  * audio.
  */
-function recordedMembers(body: Buffer): JsonObject {
-  if (!/^\s*\{/.test(body.toString('latin1', 0, BEGINNING_BYTES))) return {};
+async function recordedMembers(whole: Buffer): Promise<JsonObject> {
+  if (!/^\s*\{/.test(whole.toString('latin1', 0, BEGINNING_BYTES))) return {};
+  const body = await narrowResponse(whole, { within: null, replace: () => Buffer.from('null') });
   const spans = membersOf(body, { start: 0, end: body.length });
   return Object.fromEntries(
     RECORDED.map((name) => {

@@ -18,6 +18,8 @@ import { moveTexts, withStandIns } from './large-texts.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
+import { assertNarrow } from './scanner.ts';
+import { BODY_VALUES_MAX } from './value-counter.ts';
 import type { JsonObject } from '../base/json.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import { ServiceThread } from '../base/threads.ts';
@@ -230,6 +232,7 @@ export function makeCommand(sent: Buffer, request: CommandRequest, limits: Inges
 
 /** `count` returns the tokens of a text. Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large. */
 function buildCommand(sent: Buffer, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
+  assertNarrow(sent, BODY_VALUES_MAX);
   const { linked = NO_ATTACHMENTS } = request;
   const body = escapeReferences(sent);
   if (body.length < ATTACHMENT_CHARS_MIN && linked.size === 0) return commandOf({ body, sent, files: [] }, request, limits, count);

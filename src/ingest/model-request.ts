@@ -1,9 +1,13 @@
 /** A request for a model in JSON. Its members go to the upstream as they were written. */
+import type { ApiError } from '../base/errors.ts';
 import type { JsonObject, Span } from '../base/json.ts';
+import { ByteSlices, yieldToIo } from '../base/pause.ts';
 import { ModelBody, PARSED_WEIGHT, type OnWait } from './model-body.ts';
 import { joinMessages, splitMessages, WireMessage, type MessageList } from './model-messages.ts';
 import { Prefixes } from './prefixes.ts';
 import { JsonScanner, parseFields } from './scanner.ts';
+import { WIDE_VALUES } from './value-counter.ts';
+import { scanRequest, WIDE_BYTES_MIN, type ScannedRequest } from './wide-members.ts';
 
 /**
  * Nesting limit of a request, high for the schemas of tools. Stored messages have the node's own.
@@ -22,11 +26,13 @@ const PREFIXES_MAX = 64;
  * bytes.
  */
 const EARLY_MESSAGES_MAX = 1024;
+/** Longer messages take too long to parse in the step that first needs them. */
+const LAZY_BYTES_MAX = 16 * 1024 * 1024;
 const DIGEST_CHARS = 32;
 const EMPTY_LIST = Buffer.from('[]');
 
 export interface RequestParts {
-  /** All members but the list of messages. */
+  /** All members but the list of messages. Wide values that the store does not read are null. */
   readonly fields: JsonObject;
   readonly messages: MessageList;
 }
@@ -54,11 +60,16 @@ export class ModelRequest extends ModelBody implements RequestParts {
   readonly size: number;
   /** The size of the messages as the program wrote them. */
   readonly messageBytes: number;
+  /** The size of all other members. */
+  readonly otherBytes: number;
+  /** Set if the messages exceed a limit. The request can then only be passed on. */
+  readonly excess: ApiError | null;
   /** The upstream gets only a part of the history. */
   isCut = false;
   /** Gets the JSON of each member, whenever an attempt is sent. */
   onSend: ((members: ReadonlyMap<string, Buffer>) => void) | null = null;
   readonly #member: string;
+  readonly #isHeavy: boolean;
   /** The memory of the request as it came. */
   readonly #bytes: number;
   /** The JSON of each member for the upstream. */
@@ -72,24 +83,35 @@ export class ModelRequest extends ModelBody implements RequestParts {
   #withOmissions: Buffer | null = null;
   #beforeDrop: (() => unknown) | null = null;
 
-  /** Throws ApiError unless the body is a JSON object. */
-  constructor(bytes: Buffer, { member, onWait }: Options) {
+  /** Throws ApiError unless the body is a JSON object within the limits. */
+  static async read(bytes: Buffer, options: Options): Promise<ModelRequest> {
+    const limits = { member: options.member, depthMax: DEPTH_MAX };
+    const scanned = bytes.length < WIDE_BYTES_MIN ? null : await scanRequest(bytes, limits);
+    return new ModelRequest(bytes, options, scanned);
+  }
+
+  /** Without `scanned`, it reads the body in one step. Throws ApiError. */
+  constructor(bytes: Buffer, { member, onWait }: Options, scanned: ScannedRequest | null = null) {
     super(onWait);
     this.size = bytes.length;
-    const span = listIn(bytes, member);
-    const others = span === null ? bytes : withEmptyList(bytes, span);
-    const { fields, texts } = parseFields(others, { type: 'object' }, DEPTH_MAX);
-    const { [member]: content, ...rest }: JsonObject = fields;
-    this.#fields = span === null ? fields : rest;
-    this.#list = span === null ? listOfText(content) : bytes.subarray(span.start, span.end);
-    this.#texts = new Map(texts);
-    if (span !== null) this.#texts.set(member, this.#list);
+    const { fields, texts, parsedBytes, span } =
+      scanned === null ? readAtOnce(bytes, member) : { ...scanned, span: listOf(bytes, scanned) };
+    this.#fields = fields;
+    this.#list =
+      span === null
+        ? listOfText(fields[member], texts.get(member))
+        : bytes.subarray(span.start, span.end);
+    this.#texts = texts;
     this.#member = member;
-    this.#bytes = bytes.length + PARSED_WEIGHT * others.length;
+    this.#bytes = bytes.length + PARSED_WEIGHT * parsedBytes;
     const hasPrefixes = span !== null && bytes.length >= PREFIXED_BYTES_MIN;
     this.#prefixes = new Prefixes(bytes, hasPrefixes ? span.lastStarts.toReversed() : []);
     this.#messages = span?.messages ?? null;
     this.messageBytes = this.#list.length;
+    this.otherBytes = bytes.length - (texts.get(member)?.length ?? 0);
+    this.excess = scanned?.list?.excess ?? null;
+    this.#isHeavy =
+      (scanned?.list?.values ?? 0) > WIDE_VALUES || this.messageBytes > LAZY_BYTES_MAX;
   }
 
   /**
@@ -115,6 +137,11 @@ export class ModelRequest extends ModelBody implements RequestParts {
     return (this.#messages ??= splitMessages(this.#list));
   }
 
+  /** The JSON of each member for the upstream; none once the request is dropped. */
+  get memberJsons(): Buffer[] {
+    return [...this.#texts.values()];
+  }
+
   /** The JSON of the messages that the upstream gets; an empty list once it is dropped. */
   get sentJson(): Buffer {
     return this.#withOmissions ?? this.chosenJson;
@@ -133,6 +160,21 @@ export class ModelRequest extends ModelBody implements RequestParts {
   /** The upstream gets a cut, or messages with omissions. */
   get isPartial(): boolean {
     return this.isCut || this.#withOmissions !== null;
+  }
+
+  /**
+   * Parses the messages of a heavy request in slices. Those of any other are parsed on demand, and
+   * mostly never. Throws ApiError invalid_json.
+   */
+  async parseAhead(): Promise<void> {
+    if (!this.#isHeavy) return;
+    const slices = new ByteSlices();
+    await slices.spend(this.messageBytes);
+    for (const message of this.messages) {
+      await slices.spend(message.json.length);
+      void message.value;
+    }
+    await yieldToIo();
   }
 
   /** Gives the upstream other messages, such as a window, and the members that go with them. */
@@ -162,11 +204,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
   protected pieces(changes: JsonObject): Buffer[] {
     const texts = change(new Map(this.#texts), changes);
     this.onSend?.(texts);
-    const members = [...texts].flatMap(([name, text], i) => [
-      Buffer.from(`${i === 0 ? '' : ','}${JSON.stringify(name)}:`),
-      text,
-    ]);
-    return [Buffer.from('{'), ...members, Buffer.from('}')];
+    return objectPieces(texts);
   }
 
   protected compact(): number {
@@ -188,6 +226,34 @@ export class ModelRequest extends ModelBody implements RequestParts {
     this.#replacement = null;
     this.#withOmissions &&= EMPTY_LIST;
   }
+}
+
+/** The JSON of an object with these members, in pieces. */
+export function objectPieces(members: ReadonlyMap<string, Buffer>): Buffer[] {
+  const pieces = [...members].flatMap(([name, json], i) => [
+    Buffer.from(`${i === 0 ? '' : ','}${JSON.stringify(name)}:`),
+    json,
+  ]);
+  return [Buffer.from('{'), ...pieces, Buffer.from('}')];
+}
+
+function readAtOnce(bytes: Buffer, member: string) {
+  const span = listIn(bytes, member);
+  const others = span === null ? bytes : withEmptyList(bytes, span);
+  const parsed = parseFields(others, { type: 'object' }, DEPTH_MAX);
+  const { [member]: _list, ...rest }: JsonObject = parsed.fields;
+  const texts = new Map(parsed.texts);
+  if (span !== null) texts.set(member, bytes.subarray(span.start, span.end));
+  const fields: JsonObject = span === null ? parsed.fields : rest;
+  return { fields, texts, parsedBytes: others.length, span };
+}
+
+/** Null if the request has no list of messages, or one beyond the limits. */
+function listOf(bytes: Buffer, { list }: ScannedRequest): ListSpan | null {
+  if (list === null || list.excess !== null) return null;
+  const scanner = new JsonScanner(bytes, DEPTH_MAX);
+  scanner.position = list.start;
+  return scanList(scanner);
 }
 
 /** Locates the list in this member of the body; null if it is no list. Throws ApiError. */
@@ -222,8 +288,11 @@ function withEmptyList(bytes: Buffer, { start, end }: Span): Buffer {
 }
 
 /** The list of messages for a member that is a string, which stands for one message of the user. */
-function listOfText(content: unknown): Buffer {
+function listOfText(content: unknown, json: Buffer = EMPTY_LIST): Buffer {
   if (typeof content !== 'string') return EMPTY_LIST;
+  // A long text is not written again.
+  if (json.length >= WIDE_BYTES_MIN)
+    return Buffer.concat([Buffer.from('[{"role":"user","content":'), json, Buffer.from('}]')]);
   return joinMessages([WireMessage.of({ role: 'user', content })]);
 }
 

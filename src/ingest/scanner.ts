@@ -5,12 +5,24 @@
 import { isUtf8 } from 'node:buffer';
 import { ApiError, messageOf } from '../base/errors.ts';
 import { afterSpace, SIGNS, TOO_DEEP, valueEnd } from '../base/json.ts';
+import { hasMoreValues, PARSED_VALUES_MAX, tooWide } from './value-counter.ts';
 import { invalid, shorten, validate, type Schema, type ValueOf } from '../base/validation.ts';
 
 const { BACKSLASH, CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE } = SIGNS;
 
+const FIELDS_MAX = 100;
+
 function invalidJson(reason: string): ApiError {
   return new ApiError('invalid_json', `The body is not valid JSON: ${reason}. Send one JSON object encoded as UTF-8.`);
+}
+
+export function givenTwice(name: string): ApiError {
+  return invalid(name, `${shorten(name)} is given twice.`);
+}
+
+/** Throws ApiError payload_too_large if a body has more than `max` values and keys. */
+export function assertNarrow(body: Buffer, max: number): void {
+  if (hasMoreValues(body, max)) throw tooWide('The body', max);
 }
 
 /** Parses a body. `scan` runs first, to bound the nesting before JSON.parse allocates for it. Throws ApiError invalid_json. */
@@ -28,9 +40,10 @@ export function parseJson(body: Buffer, scan: () => void, parse: (text: string) 
 
 /**
  * Parses and validates a body; `texts` has the bytes of each field. Refuses repeated fields.
- * Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large (nesting).
+ * Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large (nesting, values).
  */
 export function parseFields<S extends Schema>(body: Buffer, schema: S, depthMax: number): { fields: ValueOf<S>; texts: ReadonlyMap<string, Buffer> } {
+  assertNarrow(body, PARSED_VALUES_MAX);
   const texts = new Map<string, Buffer>();
   const repeated: string[] = [];
   const scanner = new JsonScanner(body, depthMax);
@@ -48,9 +61,25 @@ export function parseFields<S extends Schema>(body: Buffer, schema: S, depthMax:
     scanner.end();
   });
   const [name] = repeated;
-  if (name !== undefined) throw invalid(name, `${shorten(name)} is given twice.`);
+  if (name !== undefined) throw givenTwice(name);
   validate(schema, fields, '');
   return { fields: fields as ValueOf<S>, texts };
+}
+
+/**
+ * The body with only its first field `name`, which is cheap to parse. A body with more fields than any call takes is returned
+ * whole. Throws ApiError.
+ */
+export function onlyField(body: Buffer, name: string, depthMax: number): Buffer {
+  const scanner = new JsonScanner(body, depthMax);
+  if (!scanner.peekIsObject()) return body;
+  scanner.open();
+  for (let count = 0; scanner.nextMember(); count++) {
+    if (count === FIELDS_MAX) return body;
+    if (scanner.keyIn([name]) === 0) return Buffer.concat([Buffer.from(`{"${name}":`), scanner.readValue(), Buffer.from('}')]);
+    scanner.skipValue();
+  }
+  return Buffer.from('{}');
 }
 
 export class JsonScanner {
@@ -115,6 +144,11 @@ export class JsonScanner {
     if (end === this.position) throw this.malformed();
     if (end > this.bytes.length) throw invalidJson(first === QUOTE ? 'a string does not end' : 'it ends inside an object or array, or in one of its strings');
     this.position = end;
+  }
+
+  /** Throws ApiError payload_too_large if the next value, with so many levels, is too deep. */
+  protected assertDepth(levels: number): void {
+    if (this.depth + levels > this.depthMax) throw this.tooDeep();
   }
 
   /** As skipValue, and returns the bytes of the value. */

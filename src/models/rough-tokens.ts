@@ -4,11 +4,18 @@ import type { JsonObject } from '../base/json.ts';
 const BYTES_PER_TOKEN = 4;
 /** Files and encrypted thoughts, whose size says little about their tokens. */
 const BASE64 = /[A-Za-z0-9+/_-]{256}[A-Za-z0-9+/_-]*/g;
+/** A text that is longer than all samples together is judged by them. */
+const SAMPLES = { count: 256, bytes: 16 * 1024 };
 /** The members of a response that have the answer, in any API. */
 const ANSWER_MEMBERS = ['choices', 'output', 'content'];
 
 export function roughTokens(json: Buffer): number {
-  return Math.ceil(json.toString('latin1').replace(BASE64, '').length / BYTES_PER_TOKEN);
+  const stride = Math.max(SAMPLES.bytes, Math.ceil(json.length / SAMPLES.count));
+  let sample = '';
+  for (let at = 0; at < json.length; at += stride)
+    sample += json.toString('latin1', at, at + SAMPLES.bytes);
+  const scale = json.length / Math.max(1, sample.length);
+  return Math.ceil((sample.replace(BASE64, '').length * scale) / BYTES_PER_TOKEN);
 }
 
 export function answerTokens(response: JsonObject): number {

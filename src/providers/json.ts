@@ -3,7 +3,7 @@
  * JSON.parse has accepted.
  */
 import { wellFormed } from '../messages/well-formed.ts';
-import { afterSpace, asObject, elementTexts, forEachMember, isObject, memberTexts, parseOr, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
+import { afterSpace, asObject, elementTexts, forEachMember, isJson, isObject, memberTexts, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
 
 export { wellFormed };
 
@@ -96,7 +96,7 @@ export function withMembers(text: string, change: (name: string, value: string) 
 export function objectText(text: string): string | null {
   const trimmed = text.trim();
   if (!trimmed.startsWith('{') || valueEnd(trimmed, 0, DEPTH_MAX) === TOO_DEEP) return null;
-  return parseOr(trimmed, null) === null ? null : wellFormed(trimmed);
+  return isJson(trimmed) ? wellFormed(trimmed) : null;
 }
 
 function keyIs(text: string, start: number, end: number, name: string): boolean {

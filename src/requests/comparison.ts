@@ -1,7 +1,8 @@
 /** Compares the pieces of a request with those of the previous one, by their hashes. */
 import { hash } from 'node:crypto';
+import type { ByteSlices } from '../base/pause.ts';
 import { REQUEST_MEMBERS, Slot, type CallApi, type RequestOutline } from '../contexts/index.ts';
-import { splitMessages } from '../ingest/index.ts';
+import { objectPieces, splitMessages } from '../ingest/index.ts';
 import type { Labels } from './labels.ts';
 
 const HASH_BYTES = 12;
@@ -116,15 +117,14 @@ export function piecesOf({ api, labels, members }: SentRequest) {
     return json;
   };
   const [tools, system, list] = [take('tools'), take(names.system), take(names.messages)];
-  const texts = [...others].map(([name, json]) => `${JSON.stringify(name)}:${json.toString()}`);
-  return { front: [labelsPiece(labels), Buffer.from(`{${texts.join()}}`), tools, system], list };
+  return { front: [labelsPiece(labels), Buffer.concat(objectPieces(others)), tools, system], list };
 }
 
 /**
  * Splits the JSON of a request's messages. Most requests begin with all messages of the previous
  * one, and one hash shows that. Then `continues` is true, and `messages` has only the further ones.
  */
-export function messagesIn(list: Buffer, before: RequestOutline | null) {
+export async function messagesIn(list: Buffer, before: RequestOutline | null, slices: ByteSlices) {
   if (list[0] !== OPEN) {
     const messages = list.length === 0 ? [] : [list];
     return { continues: false, messages, listBytes: 0, listHash: NO_PIECE };
@@ -135,7 +135,9 @@ export function messagesIn(list: Buffer, before: RequestOutline | null) {
     known > 0 &&
     (list[known] === COMMA || list[known] === CLOSE) &&
     hashOf(list.subarray(0, known)) === latin1(before?.listHash ?? NO_PIECE);
+  await slices.spend(known);
   const listHash = Buffer.from(hashOf(list.subarray(0, listBytes)), 'latin1');
+  await slices.spend(listBytes);
   const rest = list.subarray(Math.min(known + 1, listBytes));
   const further = continues ? Buffer.concat([Buffer.of(OPEN), rest]) : list;
   return {

@@ -1,9 +1,11 @@
 /** Encodes a request's row. Text of new pieces that the store already has becomes a reference. */
 import { nullIfUnreadable } from '../base/errors.ts';
 import { parseSpelt } from '../base/exact-json.ts';
+import { ByteSlices } from '../base/pause.ts';
 import { COMMON_TEXT, OUTLINE_ROW, REQUEST_ROW, Slot, Source } from '../contexts/index.ts';
 import { REQUEST_ROW_BYTES_MAX } from '../contexts/index.ts';
 import type { CallRecord, Copy, RequestOutline, RequestRow } from '../contexts/index.ts';
+import { hasMoreValues, WIDE_VALUES } from '../ingest/index.ts';
 import type { SourcesQuery } from '../queries/index.ts';
 import type { RecordSources } from '../reads/index.ts';
 import type { Comparison } from './comparison.ts';
@@ -49,10 +51,7 @@ export interface Encoding {
 export async function encodeRequest(encoding: Encoding): Promise<CallRecord['request']> {
   const { comparison, sources, before, outline } = encoding;
   const { systemCount } = outline;
-  const steps = comparison.steps.map(({ added, ...run }) => ({
-    ...run,
-    added: added.map(({ position, json }) => ({ position, json: storedForm(json, position) })),
-  }));
+  const steps = await storedSteps(comparison);
   let row = rowOf(steps, systemCount, sources);
   const earlier = before?.textKeys ?? [];
   if (row.text.length > LONG_TEXT_BYTES) {
@@ -76,15 +75,40 @@ export async function encodeRequest(encoding: Encoding): Promise<CallRecord['req
   };
 }
 
-/**
- * A piece's JSON as it is stored: without credentials. A message is also escaped as the log is, so
- * that their texts match. Python, for example, sends `ü` as `\u00fc`.
- */
+async function storedSteps({ steps }: Comparison): Promise<Comparison['steps']> {
+  const slices = new ByteSlices();
+  const stored: Comparison['steps'] = [];
+  for (const { added: given, ...run } of steps) {
+    const added = [];
+    for (const { position, json } of given) {
+      const redacted = storedForm(json, position);
+      await slices.spend(json.length);
+      added.push({
+        position,
+        json: position in SETTINGS ? redacted : await asInLog(redacted, slices),
+      });
+    }
+    stored.push({ ...run, added });
+  }
+  return stored;
+}
+
+/** A piece's JSON without credentials. */
 export function storedForm(sent: Buffer, position: number): Buffer {
-  const part = SETTINGS[position] ?? 'message';
-  const json = withoutCredentials(sent, part);
-  const needsRewrite = part === 'message' && (json.includes('\\u') || json.includes('\\/'));
-  return needsRewrite ? Buffer.from(JSON.stringify(parseSpelt(json.toString()))) : json;
+  return withoutCredentials(sent, SETTINGS[position] ?? 'message');
+}
+
+/** Escapes a message as the log is, so that their texts match. Python, for example, sends `ü` as `\u00fc`. */
+async function asInLog(json: Buffer, slices: ByteSlices): Promise<Buffer> {
+  if (!json.includes('\\u') && !json.includes('\\/')) return json;
+  // A reviver would take seconds for a wide message.
+  if (hasMoreValues(json, WIDE_VALUES)) return json;
+  await slices.spend(json.length);
+  const value = parseSpelt(json.toString());
+  await slices.spend(json.length);
+  const written = Buffer.from(JSON.stringify(value));
+  await slices.spend(json.length);
+  return written;
 }
 
 function rowOf(

@@ -27,7 +27,7 @@ export async function admittedPayer(
  */
 export function promptTokensOf({ body }: Pick<Call, 'body'>): number {
   if (!(body instanceof ModelRequest)) return 0;
-  return roughTokens(body.sentJson) + roughTokens(Buffer.from(JSON.stringify(body.fields)));
+  return body.memberJsons.reduce((sum, json) => sum + roughTokens(json), 0);
 }
 
 /**

@@ -4,9 +4,9 @@
  */
 import {
   asObject,
+  isJson,
   isObject,
   listIn,
-  parseOr,
   stringFrom,
   type JsonObject,
 } from '../../base/json.ts';
@@ -176,7 +176,7 @@ function holderWithNotes(holder: JsonObject, drops: Drops): JsonObject {
   const { arguments: given } = holder;
   if (
     typeof given === 'string' &&
-    drops(parseOr(given, null) === null ? 'brokenCall' : 'text', given)
+    drops(isJson(given) && given.trim() !== 'null' ? 'text' : 'brokenCall', given)
   )
     changed['arguments'] = '{}';
   if (Array.isArray(holder['tool_calls']))

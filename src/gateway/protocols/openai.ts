@@ -11,6 +11,7 @@ import { hasValue } from '../../messages/chat-messages.ts';
 import { endingOf, leastTokensIn } from '../../models/index.ts';
 import type { Answer, Protocol } from './protocol.ts';
 
+const LONG_CHARS = 1024 * 1024;
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 
 export const openai = {
@@ -44,7 +45,13 @@ export const openai = {
   isStreamed: ({ stream }) => stream === true,
   roomOf({ max_completion_tokens, max_output_tokens, max_tokens, tools = '', instructions = '' }) {
     const asked = numberFrom(max_completion_tokens ?? max_output_tokens ?? max_tokens);
-    const fixedChars = JSON.stringify([loadedTools(tools), instructions]).length;
+    // A long text is not written again only to count its escapes.
+    const longChars =
+      typeof instructions === 'string' && instructions.length > LONG_CHARS
+        ? instructions.length
+        : 0;
+    const fixedChars =
+      JSON.stringify([loadedTools(tools), longChars > 0 ? '' : instructions]).length + longChars;
     return { answerTokens: asked > 0 ? asked : null, fixedChars };
   },
   routeOf({ provider, models }, headers) {

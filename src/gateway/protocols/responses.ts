@@ -21,6 +21,7 @@ import { endingOf } from '../../models/index.ts';
 import { redactedMessage, redactedResponse } from '../../requests/index.ts';
 import { isAbridged } from '../plan/item-references.ts';
 import { withNamedServers } from './named-servers.ts';
+import { isEcho } from '../relay/echoes.ts';
 import { openai, stopReasonOf } from './openai.ts';
 import type { Protocol, RequestState } from './protocol.ts';
 import { ResponseAccumulator, withOwn } from './responses-stream-accumulator.ts';
@@ -139,7 +140,11 @@ export const responses: Protocol = {
 
 function withoutRepeated(response: JsonObject): JsonObject {
   const emptied = Object.entries(REPEATED).filter(([name]) => hasValue(response[name]));
-  return { ...response, ...Object.fromEntries(emptied) };
+  const echoes = Object.keys(response).filter((name) => isEcho(response[name]));
+  return {
+    ...response,
+    ...Object.fromEntries([...echoes.map((name) => [name, null]), ...emptied]),
+  };
 }
 
 function isOutput({ value: { type } }: WireMessage): boolean {

@@ -5,6 +5,7 @@
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Pacer } from '../pacer.ts';
 import type { Respond } from '../call.ts';
+import type { Echoes } from './echoes.ts';
 
 export const STREAM_HEADERS = {
   'content-type': 'text/event-stream; charset=utf-8',
@@ -22,12 +23,14 @@ export class ProgramStream {
    */
   shown: 'nothing' | 'opening' | 'more' = 'nothing';
   readonly #respond: Respond;
+  readonly #echoes: Echoes | undefined;
   readonly #heartbeat: NodeJS.Timeout;
   #out: ServerResponse | null = null;
   #unsent = '';
 
   /** Starts the keep-alive timer, so the caller must call `close` or `end`. */
-  constructor(respond: Respond) {
+  constructor(respond: Respond, echoes?: Echoes) {
+    this.#echoes = echoes;
     this.#respond = respond;
     this.#heartbeat = setTimeout(() => this.write(': keep-alive\n\n'), QUIET_MS);
   }
@@ -56,13 +59,19 @@ export class ProgramStream {
   readonly #flush = (): void => {
     if (this.#unsent === '') return;
     this.#heartbeat.refresh();
-    this.begin().write(this.#unsent);
+    for (const piece of this.#piecesOf(this.#unsent)) this.begin().write(piece);
     this.#unsent = '';
   };
 
   end(text: string): void {
-    this.begin().end(this.#unsent + text);
+    const pieces = this.#piecesOf(this.#unsent + text);
+    for (const piece of pieces.slice(0, -1)) this.begin().write(piece);
+    this.begin().end(pieces.at(-1));
     this.close();
+  }
+
+  #piecesOf(text: string): (Buffer | string)[] {
+    return this.#echoes?.putBack(text) ?? [text];
   }
 
   close(): void {

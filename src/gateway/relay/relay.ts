@@ -16,6 +16,7 @@ import {
   type UpstreamAnswer,
 } from '../../models/index.ts';
 import type { Respond } from '../call.ts';
+import type { Echoes } from './echoes.ts';
 import { EventRelay, eventText, objectIn, type EventRelayOptions } from './event-relay.ts';
 import { ProgramStream, STREAM_HEADERS } from './program-stream.ts';
 import { isStream } from './stream-label.ts';
@@ -50,6 +51,8 @@ export interface Relay {
   readonly respond: Respond;
   readonly meter: CallMeter;
   readonly signal: AbortSignal;
+  /** Set if the response may repeat wide members of the request. */
+  readonly echoes?: Echoes | undefined;
   /** Paces the events after the first output. */
   readonly pacer?: Pacer;
 }
@@ -102,11 +105,12 @@ function unusable({ address }: UpstreamAnswer, how: string): ApiError {
  */
 export async function relayWhole(
   answer: UpstreamAnswer,
-  { vendor, respond, meter, signal }: Relay,
+  { vendor, respond, meter, signal, echoes }: Relay,
   change: (response: JsonObject) => JsonObject,
 ): Promise<Relayed> {
   try {
-    let body = Buffer.from(await answer.body.arrayBuffer());
+    let body: Buffer = Buffer.from(await answer.body.arrayBuffer());
+    if (echoes !== undefined) body = await echoes.takeOut(body);
     let given = objectIn(String(body));
     const isError = given !== null && errorIn(vendor, given) !== null;
     if (isError) {
@@ -121,8 +125,14 @@ export async function relayWhole(
     const shown = response === given ? body : JSON.stringify(response);
     const finish = (failure?: ApiError): void => {
       if (failure !== undefined) throw failure;
-      const headers = { ...headersOf(answer, vendor), 'content-length': Buffer.byteLength(shown) };
-      respond(answer.status, headers).end(shown);
+      const pieces = echoes?.putBack(String(shown)) ?? [shown];
+      const length = pieces.reduce((sum, piece) => sum + Buffer.byteLength(piece), 0);
+      const out = respond(answer.status, {
+        ...headersOf(answer, vendor),
+        'content-length': length,
+      });
+      for (const piece of pieces.slice(0, -1)) out.write(piece);
+      out.end(pieces.at(-1));
     };
     return { ...outcomeOf(vendor, response), finish };
   } catch (error) {
@@ -137,7 +147,7 @@ export async function relayWhole(
 export async function relayBytes(
   answer: UpstreamAnswer,
   { vendor, respond, meter, signal }: Relay,
-  read: (body: Buffer) => JsonObject,
+  read: (body: Buffer) => JsonObject | Promise<JsonObject>,
 ): Promise<Relayed> {
   const out = respond(answer.status, headersOf(answer, vendor));
   if (answer.body.readableLength === 0) out.flushHeaders();
@@ -158,7 +168,7 @@ export async function relayBytes(
     return { outcome: brokenOff(failureOf(error, signal), {}), finish: () => void out.destroy() };
   }
   return {
-    ...outcomeOf(vendor, read(Buffer.concat(pieces))),
+    ...outcomeOf(vendor, await read(Buffer.concat(pieces))),
     finish: () => void out.end(),
   };
 }
@@ -181,7 +191,8 @@ interface StreamRelay
 }
 
 export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): Promise<Relayed> {
-  const { protocol, accumulator, respond, signal, stream = new ProgramStream(respond) } = relay;
+  const { protocol, accumulator, respond, signal, echoes } = relay;
+  const { stream = new ProgramStream(respond, echoes) } = relay;
   const events = new EventRelay({ ...relay, stream, withoutSecrets: answer.withoutSecrets });
   const headers = headersOf(answer, protocol);
   let pacer: Pacer | undefined;
@@ -196,7 +207,8 @@ export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): P
     if (events.ending.kind === 'none') write(events.release());
   };
   const holding = setTimeout(release, relay.isVerbatim === true ? 0 : HOLD_MS);
-  const failure = await pump(answer.body, events, write).catch((error: unknown) =>
+  const { body } = echoes?.takeOutOfStream(answer) ?? answer;
+  const failure = await pump(body, events, write).catch((error: unknown) =>
     failureOf(error, signal),
   );
   clearTimeout(holding);

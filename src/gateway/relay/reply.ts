@@ -6,6 +6,7 @@ import { ApiError } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import type { UpstreamAnswer } from '../../models/index.ts';
 import type { Turn } from '../call.ts';
+import { echoesOf } from './echoes.ts';
 import { eventText } from './event-relay.ts';
 import { ProgramStream } from './program-stream.ts';
 import {
@@ -34,9 +35,9 @@ export class Reply {
   /** The caller must call `close`, which stops the stream's keep-alive timer. */
   constructor(call: Pick<Turn, 'protocol' | 'body'>, options: ReplyOptions) {
     this.#call = call;
-    this.#options = options;
+    this.#options = { ...options, echoes: echoesOf(call.protocol, call.body) };
     this.#stream = call.protocol.isStreamed(call.body.fields)
-      ? new ProgramStream(options.respond)
+      ? new ProgramStream(options.respond, this.#options.echoes)
       : null;
   }
 
@@ -53,7 +54,7 @@ export class Reply {
     const relayed = await relayAnswer(answer, relay, (given) => {
       if (!isStreamed)
         return relayWhole(given, relay, (whole) => protocol.withOwn?.(whole, own) ?? whole);
-      this.#stream ??= new ProgramStream(relay.respond);
+      this.#stream ??= new ProgramStream(relay.respond, relay.echoes);
       const accumulator = protocol.accumulator(body.fields, own);
       return relayStream(given, { ...relay, protocol, accumulator, stream: this.#stream });
     });

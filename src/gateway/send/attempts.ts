@@ -182,7 +182,7 @@ export class Attempts {
   async #shorten(given: TooLong): Promise<boolean> {
     const { body } = this.#call;
     if (!body.isWhole) return false;
-    const refusal = withoutQuotes(given, body.sentJson, JSON.stringify(body.fields));
+    const refusal = withoutQuotes(given, ...body.memberJsons);
     const { isOfModel, limit } = refusal;
     this.prompt.isTooLong ||= isOfModel;
     if (isOfModel && limit !== null) {

@@ -9,7 +9,7 @@ import { asObject } from '../../base/json.ts';
 import { invalid, shorten } from '../../base/validation.ts';
 import { PERSON_LENGTH_MAX, ROOT_FIELD, USER_FIELD } from '../../contexts/index.ts';
 import { SOUGHT_FIELD, STRAY_FIELD } from '../../contexts/index.ts';
-import { parseFields } from '../../ingest/index.ts';
+import { onlyField, parseFields } from '../../ingest/index.ts';
 import type { Requester } from '../../service/index.ts';
 import { checking } from './guards.ts';
 import { assertContext, forbidden } from './rights.ts';
@@ -118,7 +118,9 @@ export function keepToOwnUser(api: FastifyInstance, depthMax: number): void {
       )
     )
       return;
-    const fields = asObject(parseFields(body, { type: 'object' }, depthMax).fields);
+    // The call itself refuses a repeated field.
+    const field = onlyField(body, hasMetadata ? 'metadata' : 'create', depthMax);
+    const fields = asObject(parseFields(field, { type: 'object' }, depthMax).fields);
     const settings = hasMetadata ? fields : asObject(fields['create']);
     const metadata = asObject(settings['metadata']);
     const { [USER_FIELD]: user, [ROOT_FIELD]: root } = metadata;

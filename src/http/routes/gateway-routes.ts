@@ -1,10 +1,10 @@
 /** The gateway's routes: each call of upstream-calls.ts below each base URL, and stored responses. */
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { mayReadRecords } from '../hooks/rights.ts';
-import { setImmediate } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
 import { ApiError, isErasure } from '../../base/errors.ts';
+import { yieldToIo } from '../../base/pause.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
 import { ModelRequest, ModelUpload, type ModelBody, type OnWait } from '../../ingest/index.ts';
@@ -144,7 +144,7 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const gateway = gatewayOf(deps);
   const protocol = gateway.protocolAt(path);
   const responses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
-  const body = modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
+  const body = await modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
   const call = callOf(reply, body, deps);
   const assertBelowLimit = (app: string | undefined) => assertBelowDailyLimit(call, app, deps);
   if (isPaid(path)) await assertBelowLimit(call.appName);
@@ -282,9 +282,8 @@ function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps)
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
     hasLeft: async () => {
-      // Two waits span a whole poll of the sockets, which notices a close that has arrived.
-      await setImmediate();
-      await setImmediate();
+      // The poll notices a close that has arrived.
+      await yieldToIo();
       const { socket } = request.raw;
       return raw.closed || socket.destroyed || socket.readableEnded;
     },
@@ -297,7 +296,7 @@ function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps)
   };
 }
 
-function modelBodyOf(request: FastifyRequest, member: string): ModelBody | null {
+async function modelBodyOf(request: FastifyRequest, member: string): Promise<ModelBody | null> {
   if (isReading(request.method)) return null;
   // Release the excess: a compressed body was reserved with more than its real size.
   request.bodyPlace?.shrink(bodyOf(request).length);
@@ -308,7 +307,7 @@ function modelBodyOf(request: FastifyRequest, member: string): ModelBody | null 
   const type = request.headers['content-type'] ?? '';
   const body = type.toLowerCase().startsWith(FORM)
     ? new ModelUpload(bodyOf(request), type, onWait)
-    : new ModelRequest(bodyOf(request), { member, onWait });
+    : await ModelRequest.read(bodyOf(request), { member, onWait });
   const { model } = body.fields;
   if (typeof model === 'string') request.audited = { model: clip(model) };
   return body;

@@ -67,6 +67,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
   const { previous, conversation, isKept } = sent.protocol.stateOf(sent.body.fields);
   const destination = destinationOf(request, sent);
   if (destination === null) return null;
+  if (sent.body.excess !== null) throw sent.body.excess;
   const ofApp = deps.apps.of(appNameOf(request).appName);
   const { hasWholeHistory, isAside, ...options } = optionsOf(request, destination, ofApp);
   if (destination.kind === 'stored' || destination.kind === 'new') {
