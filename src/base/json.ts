@@ -41,6 +41,7 @@ const NAME_BYTES_MAX = 1024;
 const STRING_LOOP_BYTES = 32;
 
 const UNPARSED_CHARS_MIN = 64 * 1024;
+const SIGNS_MAX = 250_000;
 const INVALID = -1;
 /** A number, a boolean, null, or a short string without escapes. */
 const SIMPLE_SCALAR =
@@ -256,6 +257,15 @@ export function isJson(text: string): boolean {
     if (closers[depth - 1] === CLOSE_OBJECT) at = afterKey(text, at);
   }
   return false;
+}
+
+/** Whether the JSON in a text may have too many values to parse in one step. It counts signs, also those in strings. */
+export function mayBeWide(text: string): boolean {
+  if (text.length <= SIGNS_MAX) return false;
+  const signs = /[,[{]/g;
+  let count = 0;
+  while (count <= SIGNS_MAX && signs.test(text)) count++;
+  return count > SIGNS_MAX;
 }
 
 /** The start of the value behind a key and its colon, or INVALID. */

@@ -2,6 +2,7 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { ApiError } from '../base/errors.ts';
 import type { JsonObject } from '../base/json.ts';
+import { ByteSlices, yieldToIo } from '../base/pause.ts';
 import { CallMeter, SHRINK, type Refusal, type UpstreamAnswer } from '../models/index.ts';
 import { redactedEvent } from '../requests/index.ts';
 import { TURN_PREFIX } from '../service/index.ts';
@@ -43,7 +44,7 @@ export class Exchange {
 
   /** Throws ApiError only before the response has begun. Later errors are sent in the stream. */
   async run(): Promise<void> {
-    await this.#call.body.parseAhead();
+    if (this.#call.body.isHeavy) await readAhead(this.#call);
     if (this.#mayAskFirst()) {
       await assertWaiting(this.#call, this.#abort.signal);
       return this.#answer(this.#meter, this.#stored.beginMeanwhile());
@@ -190,6 +191,23 @@ export class Exchange {
     if (this.#call.body.isPartial) this.#stored.headers['fastpaca-cut'] = 'true';
     return this.#call.respond(status, { ...headers, ...this.#stored.headers });
   }
+}
+
+/** Parses and converts the messages in slices. Those of other requests are read on demand, and mostly never. */
+async function readAhead({ protocol, body }: ModelCall): Promise<void> {
+  const slices = new ByteSlices();
+  await yieldToIo();
+  const { messages } = body;
+  const sent = protocol.messagesOf(body);
+  for (const [i, message] of messages.entries()) {
+    await slices.spend(message.json.length);
+    void message.value;
+    await slices.spend(message.json.length);
+    sent.at(i - messages.length);
+  }
+  await yieldToIo();
+  void body.digest;
+  await yieldToIo();
 }
 
 function membersOf(start: Start): JsonObject {

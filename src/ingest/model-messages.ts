@@ -10,6 +10,7 @@ export class WireMessage {
   readonly #start: number;
   readonly #end: number;
   #value: JsonObject | undefined;
+  #converted: { readonly by: unknown; readonly result: unknown } | undefined;
 
   constructor(source: Buffer, start = 0, end = source.length) {
     this.#source = source;
@@ -28,6 +29,12 @@ export class WireMessage {
   /** Empty unless it is an object. Throws ApiError invalid_json. */
   get value(): JsonObject {
     return (this.#value ??= asObject(parseJson(this.json, () => {}, parseExact)));
+  }
+
+  /** The result of `convert`, which is kept until another function is given. */
+  converted<T>(convert: (message: WireMessage) => T): T {
+    if (this.#converted?.by !== convert) this.#converted = { by: convert, result: convert(this) };
+    return this.#converted.result as T;
   }
 
   /** A value to change. Written again, it has the same numbers, also those that a double cannot hold. */

@@ -1,7 +1,6 @@
 /** A request for a model in JSON. Its members go to the upstream as they were written. */
 import type { ApiError } from '../base/errors.ts';
 import type { JsonObject, Span } from '../base/json.ts';
-import { ByteSlices, yieldToIo } from '../base/pause.ts';
 import { ModelBody, PARSED_WEIGHT, type OnWait } from './model-body.ts';
 import { joinMessages, splitMessages, WireMessage, type MessageList } from './model-messages.ts';
 import { Prefixes } from './prefixes.ts';
@@ -26,7 +25,6 @@ const PREFIXES_MAX = 64;
  * bytes.
  */
 const EARLY_MESSAGES_MAX = 1024;
-/** Longer messages take too long to parse in the step that first needs them. */
 const LAZY_BYTES_MAX = 16 * 1024 * 1024;
 const DIGEST_CHARS = 32;
 const EMPTY_LIST = Buffer.from('[]');
@@ -64,12 +62,13 @@ export class ModelRequest extends ModelBody implements RequestParts {
   readonly otherBytes: number;
   /** Set if the messages exceed a limit. The request can then only be passed on. */
   readonly excess: ApiError | null;
+  /** Its messages take too long to parse in the step that first needs them. */
+  readonly isHeavy: boolean;
   /** The upstream gets only a part of the history. */
   isCut = false;
   /** Gets the JSON of each member, whenever an attempt is sent. */
   onSend: ((members: ReadonlyMap<string, Buffer>) => void) | null = null;
   readonly #member: string;
-  readonly #isHeavy: boolean;
   /** The memory of the request as it came. */
   readonly #bytes: number;
   /** The JSON of each member for the upstream. */
@@ -110,7 +109,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
     this.messageBytes = this.#list.length;
     this.otherBytes = bytes.length - (texts.get(member)?.length ?? 0);
     this.excess = scanned?.list?.excess ?? null;
-    this.#isHeavy =
+    this.isHeavy =
       (scanned?.list?.values ?? 0) > WIDE_VALUES || this.messageBytes > LAZY_BYTES_MAX;
   }
 
@@ -160,21 +159,6 @@ export class ModelRequest extends ModelBody implements RequestParts {
   /** The upstream gets a cut, or messages with omissions. */
   get isPartial(): boolean {
     return this.isCut || this.#withOmissions !== null;
-  }
-
-  /**
-   * Parses the messages of a heavy request in slices. Those of any other are parsed on demand, and
-   * mostly never. Throws ApiError invalid_json.
-   */
-  async parseAhead(): Promise<void> {
-    if (!this.#isHeavy) return;
-    const slices = new ByteSlices();
-    await slices.spend(this.messageBytes);
-    for (const message of this.messages) {
-      await slices.spend(message.json.length);
-      void message.value;
-    }
-    await yieldToIo();
   }
 
   /** Gives the upstream other messages, such as a window, and the members that go with them. */

@@ -1,6 +1,6 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
 import { parseForText } from '../base/exact-json.ts';
-import { stringFrom, type JsonObject } from '../base/json.ts';
+import { stringFrom, mayBeWide, type JsonObject } from '../base/json.ts';
 import { asTyped } from './native-parts.ts';
 import { FILE_BLOCK } from './part-types.ts';
 import { INPUT_FIELDS, NESTING, OUTPUT_FIELDS, toolNameOf } from './tool-parts.ts';
@@ -172,7 +172,7 @@ function dataFields(data: Record<string, unknown>): Field[] {
 
 /** Parses a string that holds JSON, as arguments and results often do. */
 function unpacked(value: unknown): unknown {
-  if (typeof value !== 'string') return value;
+  if (typeof value !== 'string' || mayBeWide(value)) return value;
   try {
     const [head = '', tail, further] = value.split(GAP, 3);
     if (tail !== undefined && further === undefined) return endsOf(head, tail);

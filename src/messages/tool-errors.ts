@@ -3,7 +3,7 @@
  * to providers, which pass on only explicit marks, it also reads what the tool returned: fields,
  * and the fixed texts that frameworks write where their API has no flag. It never judges prose.
  */
-import { asObject, isObject, listIn, parseOr, type JsonObject } from '../base/json.ts';
+import { asObject, isObject, listIn, mayBeWide, parseOr, type JsonObject } from '../base/json.ts';
 import { isPydanticFailure, isPydanticPart, partType } from './part-types.ts';
 import { NESTING, OUTPUT_FIELDS } from './tool-parts.ts';
 
@@ -59,7 +59,7 @@ function isFailedOutput(output: unknown, depth = 0): boolean {
   if (typeof output === 'string') {
     if (FAILED_TEXTS.some((form) => form.test(output)) || output.endsWith(RETRY_PROMPT))
       return true;
-    const isJson = /^\s*[{[]/.test(output) && MAY_FAIL.test(output);
+    const isJson = /^\s*[{[]/.test(output) && MAY_FAIL.test(output) && !mayBeWide(output);
     return isJson && isFailedOutput(parseOr(output, null), depth + 1);
   }
   // A list counts only if it begins with a content block. Other lists are data, such as log lines.

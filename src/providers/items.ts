@@ -11,8 +11,8 @@ import type { Content, Output } from './conversation.ts';
 import { readContent } from './content.ts';
 import { isObject, objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
-import { readPart } from './native.ts';
-import { contentOf, readCall, readOutput } from './tools.ts';
+import { readValue } from './native.ts';
+import { contentOf, callName, readCall, readOutput } from './tools.ts';
 
 export { UNANSWERED } from './tools.ts';
 
@@ -75,9 +75,9 @@ export function messageOfItem(item: unknown): ItemMessage | null {
 
 /**
  * Items of a message, with given ids only; none if it has only reasoning in another layout. `isPlain`: only messages, function calls and
- * their outputs, whatever was stored. Reasoning and calls that OpenAI's servers run are left out.
+ * their outputs, whatever was stored. Reasoning and calls that OpenAI's servers run are left out. Without `hasInputs`, calls have no arguments.
  */
-export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemMessage, { isPlain = false } = {}): JsonObject[] {
+export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemMessage, { isPlain = false, hasInputs = true } = {}): JsonObject[] {
   const speaker = speakerNamed(storedRole);
   const role = speaker === 'system' && !isPlain ? storedRole : speaker === 'tool' ? 'user' : speaker;
   const layouts = isPlain ? {} : (objectOf(metadata, LAYOUT) ?? {});
@@ -98,10 +98,10 @@ export function itemsOfMessage({ role: storedRole, parts, metadata = {} }: ItemM
     outputs = [];
   };
   for (const stored of parts) {
-    const part = readPart(stored, JSON.stringify(stored));
+    const part = readValue(stored);
     const { kind, value } = part;
     const whole = !isPlain && isItem(value) ? [value] : innerItems(part, { isPlain });
-    const tool = whole === null ? toolItems(part, { role: storedRole, parts }) : null;
+    const tool = whole === null ? toolItems(part, { role: storedRole, parts }, hasInputs) : null;
     if (whole !== null) {
       endContent();
       endStep();
@@ -164,7 +164,7 @@ export function isEmptyText(stored: JsonObject): boolean {
   // A format may pass on other fields, such as a signature, citations or audio.
   const isBare = Object.entries(stored).every(([name, value]) => TEXT_FIELDS.has(name) || value === null);
   if (!isBare) return false;
-  const part = readPart(stored, JSON.stringify(stored));
+  const part = readValue(stored);
   return part.kind === 'text' && classifyPart(stored).role === PartRole.none && readContent(part).length === 0;
 }
 
@@ -174,7 +174,7 @@ const TEXT_FIELDS: ReadonlySet<string> = new Set(['type', 'part_kind', 'text', '
 export function isShownAsJson(stored: JsonObject): boolean {
   if (stored['type'] === 'text' && typeof stored['text'] === 'string') return false;
   if (isItem(stored) || classifyPart(stored).role !== PartRole.none) return false;
-  const part = readPart(stored, JSON.stringify(stored));
+  const part = readValue(stored);
   if (innerItems(part, { isPlain: true }) !== null) return false;
   return readContent(part).some((each) => each.type === 'text' && each.text === part.text);
 }
@@ -197,12 +197,12 @@ interface OutputItem extends JsonObject {
 }
 
 /** Function call and output of a part; null for content. */
-function toolItems(part: StoredPart, message: ItemMessage): { readonly call: JsonObject | null; readonly output: OutputItem | null } | null {
+function toolItems(part: StoredPart, message: ItemMessage, hasInput: boolean): { readonly call: JsonObject | null; readonly output: OutputItem | null } | null {
   const { kind, value } = part;
   const { role, callId } = kind === 'mcp_call' ? { role: PartRole.both, callId: stringOf(value, 'id') } : classifyPart(value, 'tool_call_id' in value ? message : undefined);
   if (role === PartRole.none || callId === '' || kind.includes('approval')) return null;
-  const { name, input } = readCall(part);
-  const call = { type: 'function_call', call_id: callId, name, arguments: input, status: 'completed' };
+  const input = hasInput && role !== PartRole.result ? readCall(part).input : '';
+  const call = { type: 'function_call', call_id: callId, name: callName(part), arguments: input, status: 'completed' };
   return { call: role === PartRole.result ? null : call, output: role === PartRole.call ? null : outputItem(callId, readOutput(part)) };
 }
 

@@ -38,6 +38,12 @@ export function partOf(value: JsonObject): StoredPart {
   return { kind: stringOf(value, 'type'), value, text: JSON.stringify(value) };
 }
 
+/** A part whose text is made when it is first read. */
+export function lazyPart(kind: string, value: JsonObject, write: () => string): StoredPart {
+  let text: string | undefined;
+  return { kind, value, get text() { return (text ??= write()); } };
+}
+
 /** The objects of a list member; none where it is no list. */
 export function objectsOf(object: JsonObject, name: string): JsonObject[] {
   const value = object[name];

@@ -11,6 +11,7 @@ import {
   quote,
   elementTexts,
   isObject,
+  lazyPart,
   memberText,
   objectOf,
   objectsOf,
@@ -102,6 +103,12 @@ export function thoughtSignatureOf(part: StoredPart | null): string {
 /** JSON of a text for Gemini and Bedrock. */
 export function textPart(text: string): string {
   return `{"text":${quote(text)}}`;
+}
+
+/** As readPart, for a part without its JSON text. Few readers need that, so it is written on demand. */
+export function readValue(value: JsonObject): StoredPart {
+  const part = lazyPart(stringFrom(pairType(value)), value, () => JSON.stringify(value));
+  return fromNative(fromDetail(fromPydantic(part)));
 }
 
 /** A stored part in a layout that has a `type`. */

@@ -9,7 +9,7 @@ import { INPUT_FIELDS, isUiTool, NESTING, OUTPUT_FIELDS, toolNameOf } from '../m
 import { isBlank, mediaNote, movedNote, textContent } from './conversation.ts';
 import type { Call, Content, Decision, MediaContent, Output } from './conversation.ts';
 import { fileText, optionsOf, readContent } from './content.ts';
-import { elementTexts, isObject, memberText, objectOf, objectText, partOf, quote, stringOf } from './json.ts';
+import { elementTexts, isObject, lazyPart, memberText, objectOf, objectText, partOf, quote, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 
 const NAMELESS = 'unknown_tool';
@@ -17,7 +17,12 @@ const NAMELESS = 'unknown_tool';
 function unwrapped(part: StoredPart): StoredPart {
   const { kind } = part;
   const value = NESTING.has(kind) ? objectOf(part.value, kind) : null;
-  return value === null ? part : { kind, value, text: memberText(part.text, kind) ?? '{}' };
+  return value === null ? part : lazyPart(kind, value, () => memberText(part.text, kind) ?? '{}');
+}
+
+export function callName(part: StoredPart): string {
+  const { kind, value } = unwrapped(part);
+  return toolNameOf(kind, value) || NAMELESS;
 }
 
 export function readCall(part: StoredPart): Pick<Call, 'name' | 'input' | 'freeform' | 'options' | 'decision'> {
@@ -25,7 +30,7 @@ export function readCall(part: StoredPart): Pick<Call, 'name' | 'input' | 'freef
   // Custom tools of OpenAI take text instead of JSON.
   const freeform = kind.startsWith('custom') && typeof fields['input'] === 'string' ? fields['input'] : null;
   return {
-    name: toolNameOf(kind, fields) || NAMELESS,
+    name: callName(part),
     input: freeform === null ? inputOf(fields, text) : `{"input":${quote(freeform)}}`,
     freeform,
     options: optionsOf(part),
@@ -97,7 +102,7 @@ function uiOutput(part: StoredPart): Output {
   if (converted !== null) return converted;
   const error = value['errorText'];
   if (typeof error === 'string' && value['output'] === undefined) return failure(error);
-  return jsonOutput(text, 'output', value['output'], false) ?? { form: 'text', text: '', failed: false };
+  return jsonOutput({ text }, 'output', value['output'], false) ?? { form: 'text', text: '', failed: false };
 }
 
 /** Output in any of the known fields, or else the content of the part. */
@@ -116,13 +121,13 @@ function fieldOutput(part: StoredPart, field: string, failed: boolean): Output |
   // Computer screenshots, and outputs of the Agents SDK for JavaScript.
   const isOne = field === 'output' && isObject(value) && (value['type'] === 'computer_screenshot' || (part.kind === 'function_call_result' && isBlock(value)));
   if (isOne) return blocksOutput([value], failed);
-  return jsonOutput(part.text, field, value, failed);
+  return jsonOutput(part, field, value, failed);
 }
 
-function jsonOutput(text: string, field: string, value: unknown, failed: boolean): Output | null {
+function jsonOutput(part: Pick<StoredPart, 'text'>, field: string, value: unknown, failed: boolean): Output | null {
   if (value === undefined) return null;
   if (typeof value === 'string') return { form: 'text', text: value, failed };
-  return { form: 'json', text: memberText(text, field) ?? 'null', failed };
+  return { form: 'json', text: memberText(part.text, field) ?? 'null', failed };
 }
 
 /** AI SDK: `{type: text|json|error-text|error-json|content|execution-denied, value}`. */
@@ -134,12 +139,12 @@ function modelOutput(part: StoredPart): Output | null {
   switch (output['type']) {
     case 'text':
     case 'json':
-      return jsonOutput(text, 'value', value, false);
+      return jsonOutput({ text }, 'value', value, false);
     case 'error-text':
     case 'error-json':
-      return jsonOutput(text, 'value', value, true);
+      return jsonOutput({ text }, 'value', value, true);
     case 'content':
-      return Array.isArray(value) && value.every(isObject) ? blocksOutput(value, false) : jsonOutput(text, 'value', value, false);
+      return Array.isArray(value) && value.every(isObject) ? blocksOutput(value, false) : jsonOutput({ text }, 'value', value, false);
     case 'execution-denied':
       return { form: 'denied', reason: stringOf(output, 'reason') };
     default:

@@ -99,7 +99,7 @@ function withFilesForLinks(message: ItemMessage): ItemMessage {
 }
 
 function plainKeysOf(message: ItemMessage): Keyed[] {
-  return itemsOfMessage(message, { isPlain: true })
+  return itemsOfMessage(message, { isPlain: true, hasInputs: false })
     .map((item) => ({ key: itemKey(item), callId: item['call_id'] }))
     .filter(({ key }) => key !== '');
 }

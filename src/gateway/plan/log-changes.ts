@@ -6,6 +6,7 @@
  *   request     system     "Hi"     "Hello"     "Cancel it"
  *   plan      rewind to 3, and append "Cancel it"
  */
+import { isDeepStrictEqual } from 'node:util';
 import { ApiError } from '../../base/errors.ts';
 import { isDirective } from '../../messages/directives.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
@@ -438,7 +439,7 @@ export function promptEdits(
 ): WritePlan['edits'] {
   return stored.flatMap(({ seq, role, parts }, i) => {
     const message = sent[i] ?? null;
-    const isSame = message?.role === role && valueKey(message.parts) === valueKey(parts);
+    const isSame = message?.role === role && (isDeepStrictEqual(message.parts, parts) || valueKey(message.parts) === valueKey(parts));
     return isSame ? [] : [{ seq, message: message && withSpelling(message) }];
   });
 }

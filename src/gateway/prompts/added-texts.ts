@@ -6,6 +6,7 @@ import { nullIfUnreadable } from '../../base/errors.ts';
 import { stringFrom, type JsonObject } from '../../base/json.ts';
 import { readableText } from '../../messages/message-texts.ts';
 import { quotedText } from '../../messages/quoted-text.ts';
+import { mayBeWide } from '../../base/json.ts';
 import { valueKey } from '../../messages/turns.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
 import type { ModelCall } from '../call.ts';
@@ -65,7 +66,7 @@ function uncomparedIn(messages: readonly ItemMessage[]): string[] {
     .filter(({ parts }) => parts.some(({ type }) => type !== 'text'))
     .flatMap((message) => itemsOfMessage(message, { isPlain: true }));
   return items.flatMap(({ arguments: input, content }) => {
-    if (typeof input === 'string') return valueKey(parsed(input));
+    if (typeof input === 'string') return mayBeWide(input) ? input : valueKey(parsed(input));
     const parts: JsonObject[] = Array.isArray(content) ? content : [];
     return parts.flatMap((part) =>
       FILE_FIELDS.flatMap((name) => stringFrom(part[name] ?? '') || []),

@@ -8,11 +8,13 @@ import {
   stringFrom,
   type JsonObject,
 } from '../../base/json.ts';
+import type { WireMessage } from '../../ingest/index.ts';
 import { chatMessageOf, chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
 import { endingOf } from '../../models/index.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
-import { redactedResponse } from '../../requests/index.ts';
+import { redactedMessage, redactedResponse } from '../../requests/index.ts';
 import { ChatAccumulator } from './chat-stream-accumulator.ts';
+import { LongTexts } from './long-texts.ts';
 import { withKnownCalls } from './messages-cuts.ts';
 import { withNamedServers } from './named-servers.ts';
 import { openai } from './openai.ts';
@@ -39,7 +41,7 @@ export const chatCompletions: Protocol = {
     return { stream_options: { ...(isObject(options) && options), include_usage: true } };
   },
   withWindow(request, window) {
-    const shown = windowMessages(window, request, messageOf);
+    const shown = windowMessages(window, request, sentMessageOf);
     return { fields: {}, messages: withNamedServers(shown, request) };
   },
   // Some programs send Anthropic's tool blocks in this API, so a cut can orphan their results.
@@ -86,7 +88,8 @@ function asksForUsage({ stream_options: options }: JsonObject): boolean {
   return isObject(options) && options['include_usage'] === true;
 }
 
-function sentMessageOf(message: JsonObject): SentMessage {
+function sentMessageOf(wire: WireMessage): SentMessage {
+  const message = redactedMessage(wire);
   // Fast path: nearly all messages are plain text, and each request repeats the whole history.
   if (isPlainMessage(message)) {
     return { role: String(message['role']), parts: [{ type: 'text', text: message['content'] }] };
@@ -110,10 +113,12 @@ function messageOf(message: JsonObject): ItemMessage {
     fields['tool_calls'] = [{ type: 'function', function: { arguments: '', ...legacy } }];
   }
   if (Array.isArray(fields['content'])) fields['content'] = fields['content'].map(typedPart);
-  const parts = chatParts(fields, (field) => JSON.stringify(fields[field]), '');
+  const texts = new LongTexts();
+  const short = asObject(texts.takeOut(fields));
+  const parts = chatParts(short, (field) => JSON.stringify(short[field]), '');
   return {
     role: role === 'function' ? 'tool' : stringFrom(role),
-    parts: parts.map(({ json }) => typedPart(parseExact(json))),
+    parts: parts.map(({ json }) => typedPart(texts.putBack(parseExact(json)))),
   };
 }
 

@@ -2,11 +2,12 @@
  * Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block
  * as a part.
  */
-import { asObject, isObject, parseOr, stringFrom, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, mayBeWide, parseOr, stringFrom, type JsonObject } from '../../base/json.ts';
+import type { WireMessage } from '../../ingest/index.ts';
 import { isAttribution } from '../../messages/preambles.ts';
 import { endingOf, type Ending } from '../../models/index.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
-import { redactedResponse } from '../../requests/index.ts';
+import { redactedMessage, redactedResponse } from '../../requests/index.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { withoutBreakpoints } from './cache-breakpoints.ts';
 import {
@@ -55,7 +56,7 @@ export const messages: Protocol = {
     if (typeof id !== 'string') return null;
     // Claude Code's `user_id` is JSON that includes the session's id. Take only the account or
     // device, so that the user stays the same across sessions.
-    const ids = id.startsWith('{') ? parseOr(id, null) : null;
+    const ids = id.startsWith('{') && !mayBeWide(id) ? parseOr(id, null) : null;
     const own = isObject(ids) && (ids['account_uuid'] || ids['device_id']);
     return typeof own === 'string' ? own : id;
   },
@@ -75,7 +76,7 @@ export const messages: Protocol = {
     const system = systemOf(request.fields, window);
     const fields = system === null ? {} : { system };
     const changed = { fields: { ...request.fields, ...fields }, messages: request.messages };
-    const shown = windowMessages(validWindow(window, request), changed, messageOf);
+    const shown = windowMessages(validWindow(window, request), changed, sentMessageOf);
     const placed = withNotesPlaced(withNamedServers(shown, request));
     const isDue = window.fields.cache_due === true;
     return { fields, messages: isDue ? withEndBreakpoint(placed, request) : placed };
@@ -120,7 +121,8 @@ export const messages: Protocol = {
   eventsOf,
 };
 
-function sentMessageOf(message: JsonObject): SentMessage {
+function sentMessageOf(wire: WireMessage): SentMessage {
+  const message = redactedMessage(wire);
   const stored = messageOf(message);
   // Few models accept the role `system` within `messages`, so a window sends a message with that
   // role only if its spelling says so. Hence even a plain system message needs a spelling.

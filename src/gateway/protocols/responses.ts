@@ -16,6 +16,7 @@ import {
   messageOfItem,
   speltMessageOf,
   type ItemMessage,
+  type SpeltMessage,
 } from '../../providers/index.ts';
 import { endingOf } from '../../models/index.ts';
 import { redactedMessage, redactedResponse } from '../../requests/index.ts';
@@ -39,6 +40,7 @@ const THINKS = /^(?:o\d|gpt-[5-9])(?!.*chat)/;
 /** Removes the members that name a conversation of the store. */
 export const WITHOUT_STATE = { previous_response_id: undefined, conversation: undefined };
 
+type ReadItem = ItemMessage & { readonly spelt: SpeltMessage };
 type TypedEvent = JsonObject & { readonly type: string };
 
 export const responses: Protocol = {
@@ -52,8 +54,8 @@ export const responses: Protocol = {
       throw invalid('input', 'input must be a string or a list of items.');
     const read = itemReader({ isAnswer: undefined });
     return lazyMap(messages, (message, i) => {
-      const value = redactedMessage(message);
-      if (value['type'] ?? value['role'] ?? value['id']) return read(value, i);
+      const { value } = message;
+      if (value['type'] ?? value['role'] ?? value['id']) return read(message.converted(sentItemOf), i);
       throw invalid(`input[${i}]`, `input[${i}] must have a role and content, or another type.`);
     });
   },
@@ -69,7 +71,7 @@ export const responses: Protocol = {
     // A request may refer to an item by its id alone. The upstream stores no items, so use only the
     // window's messages then, which have the full content.
     const sent = items.some(({ value }) => isAbridged(value)) ? [] : items;
-    const shown = windowMessages(window, { fields, messages: sent }, messageOf);
+    const shown = windowMessages(window, { fields, messages: sent }, sentItemOf);
     const messages = withNamedServers(shown, { fields, messages: items });
     const stored = window.fields.instructions;
     if (!stored) return { fields: {}, messages };
@@ -101,6 +103,7 @@ export const responses: Protocol = {
     if (!Array.isArray(output) || endingOf(stopReasonOf(head)) === 'discarded') return null;
     const messages = output
       .filter(isObject)
+      .map(withItem)
       .map(itemReader({ isAnswer: true }))
       .map(withSpelling);
     return { messages, head: { ...head, output: [] } };
@@ -198,14 +201,21 @@ function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
  */
 function itemReader({ isAnswer }: { readonly isAnswer: true | undefined }) {
   const afterReasoning = new Set<number>();
-  return (item: JsonObject, index: number): SentMessage => {
-    const stored = messageOf(item);
+  return ({ spelt: { message: item }, ...stored }: ReadItem, index: number): SentMessage => {
     const followsReasoning =
       (stored.role === 'assistant' && afterReasoning.has(index)) || undefined;
     if (followsReasoning || item['type'] === 'reasoning') afterReasoning.add(index + 1);
     const spelt = { for: FORMAT, message: item, isAnswer, followsReasoning };
     return !isAnswer && isPlainMessage(item) ? stored : { ...stored, spelt };
   };
+}
+
+function sentItemOf(wire: WireMessage): ReadItem {
+  return withItem(redactedMessage(wire));
+}
+
+function withItem(item: JsonObject): ReadItem {
+  return { ...messageOf(item), spelt: { for: FORMAT, message: item } };
 }
 
 function itemsOf(stored: ItemMessage): JsonObject[] {

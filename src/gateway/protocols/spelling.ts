@@ -6,14 +6,13 @@ import { isObject, type JsonObject } from '../../base/json.ts';
 import { lazyMap } from '../lazy-map.ts';
 import { exceeds, PART_TYPE_BYTES_MAX } from '../../messages/message-limits.ts';
 import { invalid } from '../../base/validation.ts';
-import type { RequestParts } from '../../ingest/index.ts';
+import type { RequestParts, WireMessage } from '../../ingest/index.ts';
 import {
   SPELLING,
   spellingOf,
   type ItemMessage,
   type SpeltMessage,
 } from '../../providers/index.ts';
-import { redactedMessage } from '../../requests/index.ts';
 
 /**
  * A message of a request. Most of them are stored already, so the spelling is computed from `spelt`
@@ -30,14 +29,14 @@ export interface SentMessage extends ItemMessage {
  */
 export function messagesWithRoles(
   { fields, messages }: RequestParts,
-  read: (message: JsonObject) => SentMessage,
+  read: (message: WireMessage) => SentMessage,
   prompt: readonly SentMessage[] = [],
 ): readonly SentMessage[] {
   if (messages.length === 0 || 'messages' in fields)
     throw invalid('messages', 'messages must be a list with at least one message.');
   return lazyMap([...prompt, ...messages], (message, index) => {
     if ('parts' in message) return message;
-    if (typeof message.value['role'] === 'string') return read(redactedMessage(message));
+    if (typeof message.value['role'] === 'string') return message.converted(read);
     const i = index - prompt.length;
     throw invalid(`messages[${i}]`, `messages[${i}] must be an object with a role.`);
   });

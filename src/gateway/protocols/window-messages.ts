@@ -4,16 +4,18 @@
  * that form in each request, for example by moving its cache breakpoints. So wherever the window
  * and the request have the same message, the request's form is sent.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { JsonObject } from '../../base/json.ts';
-import type { MessageList, RequestParts, WireMessage } from '../../ingest/index.ts';
+import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { redactedMessage } from '../../requests/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem } from '../plan/log-changes.ts';
 import { withValidBreakpoints } from './cache-breakpoints.ts';
 import type { Window } from './protocol.ts';
+import type { SentMessage } from './spelling.ts';
 
-type MessageOf = (message: JsonObject) => ItemMessage;
+/** Converts a message with its original form, because the settings in a system message are not among its parts. */
+type MessageOf = (message: WireMessage) => SentMessage;
 
 /** The indexes of the same message in the window (`shown`) and in the request (`sent`). */
 interface Pair {
@@ -25,7 +27,7 @@ export function windowMessages(window: Window, request: RequestParts, messageOf:
   // A request of one message has no history that could differ.
   const mayDiffer = request.messages.length > 1 && window.fields.changed !== undefined;
   const shown = mayDiffer ? new Respelling(window, request, messageOf).run() : window.messages;
-  const isPrompt = (message: JsonObject) => isSystem(messageOf(message));
+  const isPrompt = ({ role }: JsonObject) => isSystem(messageOf(WireMessage.of({ role })));
   return withValidBreakpoints(shown, { others: request.fields, isPrompt });
 }
 
@@ -95,7 +97,7 @@ class Respelling {
   #isSame({ shown, sent }: Pair): boolean {
     const json = this.#sent[sent]?.json;
     if (json && this.#shown[shown]?.json.equals(json)) return true;
-    return keyOf(this.#shownAt(shown)) === keyOf(this.#sentAt(sent));
+    return isDeepStrictEqual(keyOf(this.#shownAt(shown)), keyOf(this.#sentAt(sent)));
   }
 
   /** Whether a message of the window has no text, call or result. */
@@ -111,17 +113,12 @@ class Respelling {
     return this.#read(this.#sent[index]);
   }
 
-  /**
-   * Parses a message, and attaches its original form. `keyOf` needs that, because the settings in a
-   * system message, such as the effort, are not among its parts.
-   */
-  #read(wire: WireMessage | undefined) {
-    const message = wire === undefined ? {} : redactedMessage(wire);
-    return { ...this.#messageOf(message), spelt: { message } };
+  #read(wire = WireMessage.of({})): ItemMessage {
+    return wire.converted(this.#messageOf);
   }
 }
 
-function keyOf(message: ItemMessage): string {
+function keyOf(message: ItemMessage): unknown {
   const keys = itemsOf([message]).map(({ key, settings }) => [key, settings]);
-  return JSON.stringify(keys.length > 0 ? keys : (message.id ?? message.parts));
+  return keys.length > 0 ? keys : JSON.stringify(message.id ?? message.parts);
 }

@@ -7,6 +7,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { parseExact } from '../../base/exact-json.ts';
 import { plainId, quotedId, storedId } from '../../contexts/index.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
+import { ByteSlices } from '../../base/pause.ts';
 import { ID_BYTES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { EVERY_APP, parseFields, parsePut, type MessageName, WireMessage, withEntry, type PutSettings } from '../../ingest/index.ts';
@@ -111,7 +112,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     errors: WRITE_ERRORS,
   });
   api.post('/conversations', { schema: createConversation }, async (request, reply) => {
-    const { items: given, metadata } = exactFields(bodyOf(request), CREATE_BODY, config.depthMax) as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
+    const { items: given, metadata } = (await exactFields(bodyOf(request), CREATE_BODY, config.depthMax)) as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
     const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
     request.audited = { to: plainId(id) };
     const name = appInOriginalUrl(request);
@@ -171,9 +172,13 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
 }
 
 /** The fields of a valid body, with all digits of the numbers in its items. */
-function exactFields(...given: Parameters<typeof parseFields>): JsonObject {
+async function exactFields(...given: Parameters<typeof parseFields>): Promise<JsonObject> {
   const { fields, texts } = parseFields(...given);
-  return { ...fields, items: parseExact(String(texts.get('items') ?? null)) };
+  const slices = new ByteSlices();
+  await slices.spend(given[0].length);
+  const items = parseExact(String(texts.get('items') ?? null));
+  await slices.spend(given[0].length);
+  return { ...fields, items };
 }
 
 function mountItems(api: Api, deps: ApiRouteDeps): void {
@@ -192,7 +197,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/conversations/:id/items', { schema: createItems }, async (request, reply) => {
     const { id } = request.params;
-    const { items: given } = exactFields(bodyOf(request), ITEMS_BODY, config.depthMax) as { items: readonly unknown[] };
+    const { items: given } = (await exactFields(bodyOf(request), ITEMS_BODY, config.depthMax)) as { items: readonly unknown[] };
     const key = idempotencyKey(request.headers['idempotency-key']);
     const messages = messagesOf(given, key);
     const { seqs } = await store.append(id, toJson({ messages }), key, () => clientOf(request), { from: requesterOf(request) });

@@ -17,6 +17,8 @@ const MESSAGE_DEPTH = 4;
 const PART_DEPTH = 2;
 /** Limit on the uses of one reference. More would let a small message fill a large window. */
 const USES_MAX = 4;
+/** Of a wider object or list, the members are not looked at one by one. */
+const MEMBERS_MAX = 256;
 const PLAIN_NAME = /^\w+$/;
 
 /** A message in the layout of an API. */
@@ -74,8 +76,11 @@ export function speltMessageOf(
 
 /** Finds the place of a value in the parts. Equal values take their places in order. */
 class References {
-  /** By a member's name and JSON; the first place is last. A whole part has no name. */
+  /** By a member's name and key; the first place is last. A whole part has no name. */
   readonly #places = new Map<string, string[]>();
+  /** The keys of objects and lists by identity, of strings by value, and of JSON texts. */
+  readonly #keys = new Map<unknown, string>();
+  readonly #keysOfJson = new Map<string, string>();
 
   constructor(parts: readonly JsonObject[]) {
     for (let i = parts.length - 1; i >= 0; i--) this.#add(parts[i], '', [`$${i}`]);
@@ -83,7 +88,7 @@ class References {
 
   take(name: string, value: unknown): string | undefined {
     if (!isContent(name, value)) return undefined;
-    const json = JSON.stringify(value);
+    const json = this.#keyOf(value);
     // A string of any name becomes the `text` of a part.
     const places = this.#places.get(`${name} ${json}`) ?? this.#places.get(`text ${json}`);
     return places !== undefined && places.length > 1 ? places.pop() : places?.[0];
@@ -91,12 +96,24 @@ class References {
 
   #add(value: unknown, name: string, path: readonly string[]): void {
     if (!isContent(name, value)) return;
-    const key = `${name} ${JSON.stringify(value)}`;
+    const key = `${name} ${this.#keyOf(value)}`;
     this.#places.getOrInsert(key, []).push(path.join('.'));
     if (!isObject(value) || path.length > PART_DEPTH) return;
-    for (const [inner, member] of Object.entries(value)) {
-      if (PLAIN_NAME.test(inner)) this.#add(member, inner, [...path, inner]);
+    for (const inner of Object.keys(value).slice(0, MEMBERS_MAX)) {
+      if (PLAIN_NAME.test(inner)) this.#add(value[inner], inner, [...path, inner]);
     }
+  }
+
+  /** A short key that is equal for values with equal JSON. Each value is read once, and not at every level around it. */
+  #keyOf(value: unknown): string {
+    if (typeof value === 'string') return this.#keys.getOrInsert(value, `s${this.#keys.size}`);
+    if (!isObject(value) && !Array.isArray(value)) return JSON.stringify(value);
+    return this.#keys.getOrInsertComputed(value, () => {
+      const size = Array.isArray(value) ? value.length : Object.keys(value).length;
+      const isWhole = size > MEMBERS_MAX;
+      const json = isWhole ? `=${JSON.stringify(value)}` : JSON.stringify(mapMembers(value, (member) => this.#keyOf(member)));
+      return this.#keysOfJson.getOrInsert(json, `o${this.#keysOfJson.size}`);
+    });
   }
 }
 

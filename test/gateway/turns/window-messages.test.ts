@@ -1,11 +1,12 @@
 /** The messages of a window that the model gets as its request spells them. They have a `+`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { WireMessage } from '../../../src/ingest/index.ts';
 import { windowMessages } from '../../../src/gateway/protocols/window-messages.ts';
 import { listOf } from './made-request.ts';
 
 /** A word's first letter is its role; `t` is reasoning. */
-function messageOf({ word }: Record<string, unknown>) {
+function messageOf({ value: { word } }: WireMessage) {
   const text = String(word).replace('+', '');
   const role = { S: 'system', Q: 'user' }[text.charAt(0)] ?? 'assistant';
   return { role, parts: [{ type: text.startsWith('t') ? 'reasoning' : 'text', text }] };

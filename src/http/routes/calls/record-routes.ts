@@ -1,5 +1,6 @@
 /** The routes that read and import the records of model calls. */
 import { parseExact } from '../../../base/exact-json.ts';
+import { ByteSlices } from '../../../base/pause.ts';
 import { closed, invalid, type ValueOf } from '../../../base/validation.ts';
 import type { Grant } from '../../../access/index.ts';
 import { CALL_APIS } from '../../../contexts/index.ts';
@@ -124,6 +125,7 @@ export function mountRecordRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/calls', { schema: importCalls }, async (request, reply) => {
     admit(request.grant);
     parseFields(bodyOf(request), IMPORT_BODY, DEPTH_MAX);
+    await new ByteSlices().spend(bodyOf(request).length);
     const { calls } = parseExact<ValueOf<typeof IMPORT_BODY>>(bodyOf(request).toString());
     // A call's import refuses a missing context. Without calls, this read does.
     if (calls.length === 0)
