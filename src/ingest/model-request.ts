@@ -109,8 +109,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
     this.messageBytes = this.#list.length;
     this.otherBytes = bytes.length - (texts.get(member)?.length ?? 0);
     this.excess = scanned?.list?.excess ?? null;
-    this.isHeavy =
-      (scanned?.list?.values ?? 0) > WIDE_VALUES || this.messageBytes > LAZY_BYTES_MAX;
+    this.isHeavy = (scanned?.list?.values ?? 0) > WIDE_VALUES || this.messageBytes > LAZY_BYTES_MAX;
   }
 
   /**

@@ -183,11 +183,10 @@ export class StoredConversation {
     if (names.length === 0) return {};
     const reading = this.#records.request(
       this.context,
-      stringFrom(head['id']),
+      { id: stringFrom(head['id']), names },
       this.#reading.freshness,
     );
-    const request = (await reading.catch(nullIfUnreadable)) ?? {};
-    return Object.fromEntries(Object.entries(request).filter(([name]) => names.includes(name)));
+    return (await reading.catch(nullIfUnreadable)) ?? {};
   }
 
   /**

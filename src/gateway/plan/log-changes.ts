@@ -439,7 +439,9 @@ export function promptEdits(
 ): WritePlan['edits'] {
   return stored.flatMap(({ seq, role, parts }, i) => {
     const message = sent[i] ?? null;
-    const isSame = message?.role === role && (isDeepStrictEqual(message.parts, parts) || valueKey(message.parts) === valueKey(parts));
+    const isSame =
+      message?.role === role &&
+      (isDeepStrictEqual(message.parts, parts) || valueKey(message.parts) === valueKey(parts));
     return isSame ? [] : [{ seq, message: message && withSpelling(message) }];
   });
 }

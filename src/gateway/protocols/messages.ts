@@ -2,7 +2,14 @@
  * Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block
  * as a part.
  */
-import { asObject, isObject, mayBeWide, parseOr, stringFrom, type JsonObject } from '../../base/json.ts';
+import {
+  asObject,
+  isObject,
+  mayBeWide,
+  parseOr,
+  stringFrom,
+  type JsonObject,
+} from '../../base/json.ts';
 import type { WireMessage } from '../../ingest/index.ts';
 import { isAttribution } from '../../messages/preambles.ts';
 import { endingOf, type Ending } from '../../models/index.ts';

@@ -55,7 +55,8 @@ export const responses: Protocol = {
     const read = itemReader({ isAnswer: undefined });
     return lazyMap(messages, (message, i) => {
       const { value } = message;
-      if (value['type'] ?? value['role'] ?? value['id']) return read(message.converted(sentItemOf), i);
+      if (value['type'] ?? value['role'] ?? value['id'])
+        return read(message.converted(sentItemOf), i);
       throw invalid(`input[${i}]`, `input[${i}] must have a role and content, or another type.`);
     });
   },

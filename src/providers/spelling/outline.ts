@@ -111,7 +111,9 @@ class References {
     return this.#keys.getOrInsertComputed(value, () => {
       const size = Array.isArray(value) ? value.length : Object.keys(value).length;
       const isWhole = size > MEMBERS_MAX;
-      const json = isWhole ? `=${JSON.stringify(value)}` : JSON.stringify(mapMembers(value, (member) => this.#keyOf(member)));
+      const json = isWhole
+        ? `=${JSON.stringify(value)}`
+        : JSON.stringify(mapMembers(value, (member) => this.#keyOf(member)));
       return this.#keysOfJson.getOrInsert(json, `o${this.#keysOfJson.size}`);
     });
   }

@@ -2,7 +2,8 @@
 import { decoded } from '../../base/codec.ts';
 import { nullOn } from '../../base/errors.ts';
 import { parseExact } from '../../base/exact-json.ts';
-import type { JsonObject } from '../../base/json.ts';
+import { membersOf, type JsonObject } from '../../base/json.ts';
+import { ByteSlices } from '../../base/pause.ts';
 import type { Command, CommandOf, Reply } from '../../contexts/index.ts';
 import { accepted, type Freshness, type SourcesQuery } from '../../queries/index.ts';
 import { RECORD_SOURCES, type Reads, type RecordSources } from '../../reads/index.ts';
@@ -29,15 +30,25 @@ export class CallRecords {
     return Number(body);
   }
 
-  /** The request of the answer with this id; undefined if there is no record of it. */
+  /** These members of the request of the answer with this id; none without a record. Its messages are not parsed. */
   async request(
     context: string,
-    id: string,
+    { id, names }: { id: string; names: readonly string[] },
     freshness: Freshness,
-  ): Promise<JsonObject | undefined> {
+  ): Promise<JsonObject> {
     const reading = this.#options.reads.read(context, { verb: 'call', id }, freshness);
     const answer = await reading.catch(nullOn('not_found'));
-    return answer ? parseExact<{ request?: JsonObject }>(String(answer.body)).request : undefined;
+    const body = answer?.body ?? Buffer.alloc(0);
+    const slices = new ByteSlices();
+    await slices.spend(body.length);
+    const request = membersOf(body, { start: 0, end: body.length }).get('request');
+    await slices.spend(body.length);
+    const members = request === undefined ? [] : [...membersOf(body, request)];
+    await slices.spend(body.length);
+    const named = members.filter(([name]) => names.includes(name));
+    return Object.fromEntries(
+      named.map(([name, { start, end }]) => [name, parseExact(body.toString('utf8', start, end))]),
+    );
   }
 
   async sources(
