@@ -21,7 +21,8 @@ import { BY_INDEX, type Queryable } from '../postgres.ts';
 import { readOwn } from './own-rows.ts';
 import { statement, type Change, type Compared } from './surplus-rows.ts';
 
-const PAGE = 256;
+/** The messages of a page are hashed in one turn of the event loop, and each may have a MiB. */
+const PAGE = 32;
 
 const STAMP = `
 SELECT round(extract(epoch FROM inserted_at) * 1000)::float8 AS "stampMs" FROM messages WHERE context_id = $1 AND seq = $2`;

@@ -124,6 +124,8 @@ export class Listing {
 
   private async load(id: string, query: PageQuery): Promise<Buffer | null> {
     const calls = query.preview ? await this.options.bill?.ofContext(id) : undefined;
+    // A preview may read two dozen large messages.
+    if (query.preview && slices.isOver) await slices.next(query.client);
     const deadline = performance.now() + this.options.timeoutMs;
     const stored = this.rowsOf(id);
     const whole = await this.archive.read(stored, (rows) => this.render(rows, id, query, calls), { context: id, deadline }).catch(nullIfUnreadable);

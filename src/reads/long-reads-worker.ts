@@ -1,7 +1,8 @@
 /** Worker thread of long-reads.ts. It runs reads over rows of the main thread. */
 import type { ArchivedMessage, ArchiveSource } from '../../archiver/index.ts';
-import { decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { callMainThread, type CallChannel } from '../base/blocking-calls.ts';
+import { LruCache } from '../base/lru-cache.ts';
 import { serveRequests } from '../base/threads.ts';
 import type { ReadResult, ReadVerb } from '../queries/index.ts';
 import { RenderCache } from './render-cache.ts';
@@ -28,11 +29,15 @@ interface Questions {
 export type Question = { [Name in keyof Questions]: { readonly name: Name } & Questions[Name]['ask'] }[keyof Questions];
 export type Answer = Questions[keyof Questions]['answer'];
 
+/** Twice the largest answer. A fork or a search for a person's messages may read far more. */
+const KNOWN_BYTES_MAX = 2 * ANSWER_BYTES_MAX;
+
 class RemoteRows implements Rows, ArchiveSource {
   private readonly request: LongRead;
   private readonly contextConfig: ContextConfig;
   private readonly contextHeader: ContextHeader;
-  private readonly known = new Map<string, Uint8Array | undefined>();
+  /** An entry is empty if there is no such row. */
+  private readonly known = new LruCache<readonly Uint8Array[]>(KNOWN_BYTES_MAX, ([row]) => row?.length ?? 0);
   private lastSeq: number;
 
   constructor(request: LongRead) {
@@ -59,10 +64,10 @@ class RemoteRows implements Rows, ArchiveSource {
       const isMessage = table === 'message' && typeof key === 'number';
       const step = isMessage && key < this.lastSeq ? -1 : 1;
       if (isMessage) this.lastSeq = key;
-      this.known.set(name, undefined);
-      for (const [i, row] of this.ask('row', { table, key, step }).entries()) this.known.set(isMessage ? `${table} ${key + i * step}` : name, row);
+      this.known.set(name, []);
+      for (const [i, row] of this.ask('row', { table, key, step }).entries()) this.known.set(isMessage ? `${table} ${key + i * step}` : name, [row]);
     }
-    return this.known.get(name);
+    return this.known.get(name)?.[0];
   }
 
   message(seq: number, { to, bytesMax }: { readonly to: number; readonly bytesMax: number }): ArchivedMessage | null {

@@ -14,6 +14,9 @@ import type { Frame } from './frames.ts';
 /** Fetches for one version, after which the stream takes what the archive has. */
 const MISSES_MAX = 5;
 
+/** Bytes of rows after which a chunk ends, whatever its limits. */
+const READ_BYTES_MAX = 1024 * 1024;
+
 /** Bounds of one chunk, which blocks the event loop while it is read. */
 interface ChunkLimits {
   readonly rows: number;
@@ -46,10 +49,17 @@ export class LogReplay {
   private missedAt = -1;
   /** Seq of the next message; 0 until it is known. */
   private nextSeq = 0;
+  /** Of the rows that the present chunk has read. A version may read a large message and send little or nothing. */
+  private bytesRead = 0;
 
   /** Starts after version `cursor`, which is not above the context's version. */
   constructor(rows: Rows, options: { readonly context: string; readonly cursor: number; readonly withMessages: boolean; readonly hasArchive: boolean }) {
-    this.stored = rows;
+    const get: Rows['get'] = (table, context, key) => {
+      const row = rows.get(table, context, key);
+      this.bytesRead += row?.length ?? 0;
+      return row;
+    };
+    this.stored = { header: (context) => rows.header(context), config: (context) => rows.config(context), get };
     this.rows = rows;
     this.context = options.context;
     this.version = options.cursor;
@@ -96,10 +106,11 @@ export class LogReplay {
     }
     if (this.nextSeq === 0) this.nextSeq = this.version === 0 ? 1 : this.firstSeqAfter(this.version, header);
     let bytes = 0;
+    this.bytesRead = 0;
     const tombstone = header.status === 'tombstoned' ? header.version : 0;
     const last = tombstone > 0 ? tombstone - 1 : header.version;
     for (let read = 0; this.version < last; read++) {
-      if (read >= limits.rows || bytes >= limits.bytes) return 'more';
+      if (read >= limits.rows || bytes >= limits.bytes || this.bytesRead >= READ_BYTES_MAX) return 'more';
       const frame = this.frameOf(this.version + 1, header, limits);
       if (frame !== null) {
         bytes += frame.json.length;

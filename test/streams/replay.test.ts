@@ -123,3 +123,17 @@ test('with an archive, trimmed messages are fetched, and come as they were', () 
     assert.deepEqual(seen, [...all.slice(cursor), 'compaction 5 1 2', 'context 5 false 10']);
   }
 });
+
+test('a chunk reads few large messages, also if it sends none', (t) => {
+  const large = said('a'.repeat(600_000));
+  const rows = created({}, [large, large, large, large, large, large]);
+  const replay = open(rows, 0, { withMessages: false });
+  const { mock } = t.mock.method(rows, 'get');
+  for (let state = 'more'; state === 'more';) {
+    mock.resetCalls();
+    ({ state } = replay.next(ALL));
+    const bytes = mock.calls.reduce((sum, { result }) => sum + (result?.length ?? 0), 0);
+    assert.ok(bytes < 2_000_000, `${bytes} bytes`);
+  }
+  assert.match(next(replay).join(), /^context 6 .*,current$/);
+});

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { findById } from '../../../src/catalog/context-scan.ts';
+import { Listing } from '../../../src/catalog/listing.ts';
 import { idsIn, said, Site } from '../../catalog/changes/site.ts';
-import { OneGroup } from './listed-rows.ts';
+import { ALONE, OneGroup } from './listed-rows.ts';
 import { slices } from '../../../src/base/time-slices.ts';
 
 test('a listing by metadata lets the event loop turn between its reads', async (t) => {
@@ -43,4 +44,32 @@ test('a page in either direction has the contexts that are not indexed yet', asy
   };
   assert.deepEqual(await page(false), [first, indexed[0]]);
   assert.deepEqual(await page(true), [last, indexed.at(-1)]);
+});
+
+test('a page reads the messages for one preview in each slice', async (t) => {
+  const rows = new OneGroup();
+  for (const context of idsIn(0, 4)) rows.run({ ...said(), context });
+  const listing = new Listing({ ...ALONE, rows });
+  t.mock.getter(slices, 'isOver', () => true);
+  const get = rows.get.bind(rows);
+  const readInTurn = new Set<string>();
+  const counts: number[] = [];
+  t.mock.method(rows, 'get', (...name: Parameters<typeof get>) => {
+    const [, table, context] = name;
+    if (table === 'message' && !readInTurn.has(context)) {
+      counts.push(readInTurn.add(context).size);
+      void setImmediate().then(() => readInTurn.clear());
+    }
+    return get(...name);
+  });
+  const selection = {
+    prefix: '',
+    terms: [],
+    status: null,
+    order: 'id',
+    descending: false,
+  } as const;
+  const page = { cursor: null, limit: 4, lastMessage: false, preview: true };
+  await listing.page({ ...selection, ...page }, 'stale');
+  assert.deepEqual(counts, [1, 1, 1, 1]);
 });
