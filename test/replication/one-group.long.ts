@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { groupOf } from '../../src/base/context-id.ts';
 import { ApiError } from '../../src/base/errors.ts';
+import { messageAt } from '../../src/contexts/index.ts';
 import { GROUP, Mesh, until } from '../support/mesh.ts';
 
 const MESSAGE = Buffer.from('{"message":{"role":"user","parts":[]}}');
@@ -53,4 +54,35 @@ test('without a quorum, writes that wait for others are refused once their time 
   const codes = results.map((result) => (result.status === 'rejected' && result.reason instanceof ApiError ? result.reason.code : 'applied'));
   const tried = codes.filter((code) => code !== 'overloaded').length;
   assert.ok(tried <= 2 * 768, `${tried} were tried`);
+});
+
+test('replicas agree after an upsert that clears large messages, also one that stopped among its copies', async (t) => {
+  const mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 120_000 });
+  t.after(() => mesh.close());
+  const leader = await mesh.leader(GROUP);
+  const count = 60;
+  const messageOf = (n: number, text: string) => ({ id: `m${n}`, role: 'user', parts: [{ type: 'text', text }], token_count: 1 });
+  const write = (body: object) => leader.store.append('c', Buffer.from(JSON.stringify(body)), null);
+  await leader.store.put('c', { tokenBudget: 8000 });
+  for (let n = 0; n < count; n++) await write({ message: messageOf(n, `${n} `.padEnd(900_000, 'some words. ')) });
+
+  const follower = [...mesh.nodes.values()].find((node) => node !== leader) ?? assert.fail();
+  const putAhead = follower.storage.putAhead.bind(follower.storage);
+  const copying = Promise.withResolvers<void>();
+  t.mock.method(follower.storage, 'putAhead', (...row: Parameters<typeof putAhead>) => {
+    putAhead(...row);
+    copying.resolve();
+  });
+  const upsert = write({ upsert: true, messages: Array.from({ length: count }, (_, n) => messageOf(n, '[cleared]')) });
+  await copying.promise;
+  await mesh.stop(follower.name);
+  await upsert;
+  await mesh.open(follower.name);
+
+  for (const node of mesh.nodes.values()) {
+    await until(`${node.name} to apply the upsert`, () => node.machine.rowsOf('c').header('c')?.version === 2 * count);
+    const bytesAt = (version: number) => [1, count].map((seq) => messageAt(node.machine.rowsOf('c'), 'c', seq, version)?.bytes.length ?? 0);
+    assert.ok(bytesAt(count).every((bytes) => bytes > 900_000) && bytesAt(2 * count).every((bytes) => bytes < 200));
+    assert.equal(node.storage.stateHash(GROUP), leader.storage.stateHash(GROUP));
+  }
 });

@@ -237,6 +237,7 @@ export class MeshNode {
     this.router.close();
     clearInterval(this.ticker);
     this.host.stop();
+    await this.machine.close();
     await Promise.all([this.ingest.close(), this.longReads.close()]);
     await this.storage.close();
   }
