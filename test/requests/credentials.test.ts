@@ -14,7 +14,9 @@ const stored = (
 const HOLDERS: Record<string, (secret: string) => object> = {
   "an MCP server's token": (authorization) => [{ type: 'mcp', authorization }],
   'its headers': (secret) => [{ type: 'mcp', headers: { 'X-Own-Name': secret, name: secret } }],
-  'another URL': (secret) => ({ api_base: `https://${secret}@a.example/grüße?v=2&api_key=${secret}` }),
+  'another URL': (secret) => ({
+    api_base: `https://${secret}@a.example/grüße?v=2&api_key=${secret}`,
+  }),
   'its environment': (secret) => [{ type: 'mcp', env: { CRM_LOGIN: secret } }],
   "Anthropic's mcp_servers": (secret) => ({
     mcp_servers: [{ type: 'url', name: 'crm', authorization_token: secret }],

@@ -32,7 +32,7 @@ import type { Rows, Write } from '../records/tables.ts';
 import { callsIn, CallTracker, isOrphan } from '../records/tool-calls.ts';
 import { Cuts, encodeCut, versionOfSeq, windowAt } from '../records/window-history.ts';
 import type { EditKind } from '../records/window-history.ts';
-import { readWindow, RowSource } from '../window/window-items.ts';
+import { readWindow, RowSource, sourceForSums } from '../window/window-items.ts';
 import type { WindowItem } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withoutSeqs, withReduced, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
@@ -369,7 +369,7 @@ function rewoundWindow(target: Target, after: Rows, { toSeq, since }: { readonly
     next = withoutSeqs(next, cut.kind === 'removed' ? [cut.fromSeq, ...cut.late] : cut.late);
   }
   next = withoutReduced(upToSeq(next), (seq) => edited.has(seq));
-  const source = new RowSource(after, context);
+  const source = sourceForSums(after, context, { window: next });
   const isBounded = hasRule(format, 'boundedRewinds');
   const suspects = isBounded ? new Set(edited.values().filter((seq) => answersOutside(source, next, seq))) : edited;
   // With `keptSince`, a result stays without its call.
@@ -400,7 +400,7 @@ function remainingWindow(after: Pick<Rows, 'get'>, context: string, header: Cont
   const { window, lastSeq, version } = header;
   const kept = window.replacementVersion < since ? window : { ...window, ...NO_REPLACEMENT };
   const next = { ...kept, firstSeq: lastSeq + 1, excluded: [], pinned: window.pinned.filter((seq) => seq <= toSeq), stableSinceVersion: version + 1 };
-  return { ...next, ...sumsOf(readWindow(new RowSource(after, context), next, lastSeq), next, header.leadingSeq) };
+  return { ...next, ...sumsOf(readWindow(sourceForSums(after, context, { window: next }), next, lastSeq), next, header.leadingSeq) };
 }
 
 /** Messages joined to a result, among the edited ones, whose call is not in the window. */
@@ -458,8 +458,8 @@ function recounted({ context, window, next, places, header, leadingSeq, rows, af
     const items = partial.items();
     return { places: items.map(({ place }) => place), ...sumsOf(items, state, leading) };
   };
-  const sourceThen = new RowSource(rows, context, { version: past.version });
-  const sourceNow = new RowSource(after, context);
+  const sourceThen = sourceForSums(rows, context, { window, version: past.version });
+  const sourceNow = sourceForSums(after, context, { window: next });
   // The units of either state may be joined differently in the other: the same messages are counted in both.
   const joined = isAlone ? [] : read(sourceNow, next, header.lastSeq, [...places, ...read(sourceThen, window, past.lastSeq, places).places]).places;
   const then = read(sourceThen, window, past.lastSeq, [...places, ...joined], header.leadingSeq);

@@ -23,7 +23,7 @@ import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
 import { withStanding } from '../window/kept/standing-seqs.ts';
-import { readWindow, RowSource } from '../window/window-items.ts';
+import { readWindow, RowSource, sourceForSums } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, replacementPlaces, SPAN_MAX, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 import type { Transaction } from './transaction.ts';
@@ -187,7 +187,8 @@ class Copying {
     this.#header = { ...this.#header, window: before };
     // Only a manual window is longer. It keeps the parts that a former policy had removed.
     if (countOf(liveRanges(window, lastSeq)) > 2 * SPAN_MAX) return;
-    const { tokens, count } = sumsOf(readWindow(this.#source, window, lastSeq), window, leadingSeq);
+    const source = sourceForSums(this.#tx.rows, this.#target.context, { window });
+    const { tokens, count } = sumsOf(readWindow(source, window, lastSeq), window, leadingSeq);
     this.#header = { ...this.#header, window: { ...window, tokens, count, stableSinceVersion: version } };
     this.#addCut({ kind: window.stripped.length === 0 ? 'recount' : 'skip_parts', version, stampMs: this.#target.stampMs, fromSeq: 0, toSeq: 0, replacementCount: 0, countAfter: count, tokensAfter: tokens, before });
   }

@@ -21,7 +21,7 @@ import { SPARES_DIRECTIVES } from './pairs.ts';
 import { takesSummaries } from './summary-ranges.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind, TaskRules } from '../records/window-history.ts';
-import { joinUnits, readWindow } from './window-items.ts';
+import { joinUnits, readWindow, shortensResults } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, summaryPlace, withReduced, withShrink, withSummary } from '../records/window-state.ts';
 import type { Reduced, Stripped, WindowState } from '../records/window-state.ts';
@@ -70,7 +70,7 @@ export interface CutInput extends TaskRules {
 
 /** Whether a cut must read the texts of messages, not only their heads. */
 export function needsTexts({ policy: { savings } }: ContextConfig, window: WindowState): boolean {
-  return window.shrink !== undefined || window.reduced?.some(({ resultTokensMax }) => resultTokensMax > 0) === true || (savings !== undefined && (savings.mask || savings.resultTokensMax > 0));
+  return shortensResults(window) || (savings !== undefined && (savings.mask || savings.resultTokensMax > 0));
 }
 
 export interface CutWindow {

@@ -2,7 +2,7 @@
  * A window read into memory: its messages in order, and its units (calls with all their results, or a message alone), which a
  * limit drops whole (unit-set.ts). Cuts and answers read windows; an append that merely adds does not.
  */
-import type { MessageHeads } from '../records/apply-caches.ts';
+import { MessageHeads } from '../records/apply-caches.ts';
 import type { Span } from '../../base/json.ts';
 import { decodeMessageHead, decodeMessageRow, rowLinks } from '../records/message.ts';
 import type { Link, MessageRow, Place } from '../records/message.ts';
@@ -140,6 +140,16 @@ export class RowSource {
   distantResults(place: Place): readonly number[] {
     return decodeAnswers(this.#rows.get('answers', this.#context, answersKey(place))) ?? [];
   }
+}
+
+/** Whether the sums of the window depend on the texts of its messages. */
+export function shortensResults({ shrink, reduced }: WindowState): boolean {
+  return shrink !== undefined || reduced?.some(({ resultTokensMax }) => resultTokensMax > 0) === true;
+}
+
+/** A source for the sums of `window`. It keeps texts in memory only if those need them. */
+export function sourceForSums(rows: RowReader, context: string, { window, ...options }: Pick<RowSourceOptions, 'version'> & { readonly window: WindowState }): RowSource {
+  return new RowSource(rows, context, { ...options, heads: shortensResults(window) ? undefined : new MessageHeads() });
 }
 
 /** A large row is copied without its texts, so that they need not stay in memory. */
