@@ -22,3 +22,4 @@ export {
   withHeading,
 } from './summary-prompt.ts';
 export { turnNameOf } from './recall-need.ts';
+export { BOUNDED_PAGE_BYTES } from './bounded-pages.ts';

@@ -7,6 +7,8 @@ import { ArchivePages, ArchiveReads } from '../../archiver/index.ts';
 import type { ArchiveRead, ArchiveReader, Life, RangeQuery } from '../../archiver/reader.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
+import { LogReader } from '../../src/gateway/find/log-reader.ts';
+import { TypedReads } from '../../src/service/typed-reads.ts';
 import { LongReads } from '../../src/reads/long-reads.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { RenderCache } from '../../src/reads/render-cache.ts';
@@ -156,6 +158,34 @@ describe('a read across the seam', () => {
     talk(pair, 7);
     pair.trim(7);
     for (const fromSeq of [1, 4, 17, 18, 19, 22, 24]) await pair.same({ verb: 'slice', query: { fromSeq, toSeq: null, afterVersion: null, lastSeq: null } });
+  });
+
+  it('gives a model call the same ends of a large log as hot storage does, and fetches little', async (t) => {
+    const pair = new Pair();
+    pair.run(put({ policy: policy({ limit: 2, pin: false }) }));
+    pair.run(append([message('system', [text('Be brief.')])]));
+    talk(pair, 5);
+    talk(pair, 100, 'x'.repeat(200_000));
+    talk(pair, 30);
+    for (const seq of [110, 134]) pair.run(edit(seq, null));
+    pair.trim(7);
+    const archive = new ArchiveReads(pair.archive);
+    const fetches = t.mock.method(pair.archive, 'readRange');
+    const asItIs = (_: string, { body }: { body: Buffer }) => body;
+    const readAll = async (rows: MemoryRows) => {
+      const read = (id: string, verb: ReadVerb) => readThrough(rows, id, verb, { cache: new RenderCache(), archive, isHere: () => true, deadline: performance.now() + 10_000 });
+      const reads = new TypedReads({ read } as never, { render: asItIs, renderTail: asItIs } as never);
+      const reader = new LogReader({ reads, context: 'c', reading: { freshness: 'stale', client: () => '' }, request: { bytes: 0, messages: 0 }, windowTokens: 0 });
+      const { prompt, messages, unreadAfter } = await reader.search(await reader.end(16), 50_000, 1);
+      const seqs = (some: readonly { seq: number }[]) => some.map(({ seq }) => seq);
+      return { prompt: seqs(prompt), opening: seqs(messages).slice(0, 5), unreadAfter, ending: seqs(messages).slice(-30), removed: seqs(await reader.removed(136)) };
+    };
+    const found = await readAll(pair.trimmed);
+    assert.deepEqual(found, await readAll(pair.whole));
+    assert.partialDeepStrictEqual(found, { prompt: [1], opening: [2, 3, 4, 5, 6], unreadAfter: 6, removed: [110, 134] });
+    const pages = await Promise.all(fetches.mock.calls.map(({ result }) => result));
+    const bytes = pages.flatMap((page) => (page?.ok ? page.value : [])).reduce((sum, { body }) => sum + body.length, 0);
+    assert.ok(bytes > 0 && bytes < 4_000_000, `${bytes} of 20 MB were fetched`);
   });
 
   it('says 503 archive_unavailable, and until when, only where it needs the archive; a purged context is not there rather than not in reach', async () => {

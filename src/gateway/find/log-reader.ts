@@ -11,6 +11,7 @@
  */
 import { nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
+import { BOUNDED_PAGE_BYTES } from '../../reads/index.ts';
 import type { ContextService, Reading, StoredMessage } from '../../service/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { PROMPT_MAX, promptOf, SEARCHED_MAX, type LogEnd } from '../plan/log-changes.ts';
@@ -148,9 +149,10 @@ export class LogReader {
       const range = { fromSeq: next, toSeq, limit: MESSAGES_MAX, bytesMax };
       const page = await reads.page(context, { ...range, files: 'links' }, reading);
       messages = messages.concat(page.messages);
-      bytesMax -= page.bytes;
       next = page.nextSeq;
-      if (page.messages.length < MESSAGES_MAX || bytesMax <= 0) break;
+      const endsAtBound = page.messages.length < MESSAGES_MAX && bytesMax <= BOUNDED_PAGE_BYTES;
+      bytesMax -= page.bytes;
+      if (endsAtBound || bytesMax <= 0) break;
     }
     return { messages, isAll: next === null };
   }

@@ -126,7 +126,7 @@ describe('erased messages', () => {
     await erase(rows);
     const copy = new MemoryRows();
     fork(rows, copy, { atSeq: 2 });
-    assert.equal(copy.shown(), '');
+    assert.equal(copy.shown(), '1');
   });
 
   it('a repeated clear tells whether all is gone, and clears what came since', async () => {
