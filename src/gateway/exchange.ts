@@ -53,8 +53,12 @@ export class Exchange {
     if (start.kind === 'replay') return this.#replay(start);
     if (start.kind === 'unstored') this.#cutToBudget();
     if (start.kind === 'turn') this.#turn = start;
+    if (this.#call.body.isHeavy) await yieldToIo();
+    const meter = start.kind === 'aside' ? start.open.meter : this.#meter;
+    const answering = this.#answer(meter, async () => start);
+    // It frees the parsed messages, so it follows the check of the first attempt, which needs them.
     this.#call.body.wait();
-    return this.#answer(start.kind === 'aside' ? start.open.meter : this.#meter, async () => start);
+    return answering;
   }
 
   /** Whether the model may get the request while the store finds its conversation. */

@@ -5,6 +5,7 @@
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { parseExact } from '../base/exact-json.ts';
+import { ByteSlices } from '../base/pause.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { splitList, type MessageList } from '../ingest/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
@@ -97,8 +98,8 @@ export class TypedReads {
   async page(id: string, { files, ...range }: PageRange, { freshness, client }: Reading) {
     const query = { toSeq: null, afterVersion: null, ...range };
     const answer = await this.#reads.read(id, { verb: 'messages', query }, freshness, client);
-    const page: { messages: StoredMessage[]; next_seq: number | null } = parseExact(
-      String(await bytesOf(this.#attachments.render(id, answer, files))),
+    const page: { messages: StoredMessage[]; next_seq: number | null } = await parsePage(
+      this.#attachments.render(id, answer, files),
     );
     return { messages: page.messages, nextSeq: page.next_seq, bytes: answer.body.length };
   }
@@ -118,9 +119,8 @@ export class TypedReads {
       freshness,
       client,
     );
-    const { messages, is_short }: { messages: StoredMessage[]; is_short?: boolean } = parseExact(
-      String(await bytesOf(this.#attachments.renderTail(id, answer, files))),
-    );
+    const { messages, is_short }: { messages: StoredMessage[]; is_short?: boolean } =
+      await parsePage(this.#attachments.renderTail(id, answer, files));
     const mayHaveFiles = answer.mayHaveAttachments === true;
     return { messages, isShort: is_short === true, bytes: answer.body.length, mayHaveFiles };
   }
@@ -135,9 +135,28 @@ export class TypedReads {
     const query = { provider: format, budgetTokens, asSpelt: true, asValue: true, ...present };
     const answer = await windows.read(id, { verb: 'window', query }, freshness, client);
     const body = await bytesOf(this.#attachments.render(id, answer, 'inline'));
+    const slices = new ByteSlices();
+    await slices.spend(body.length);
     const { messages, others } = splitList(body, MEMBERS[format]);
+    await slices.spend(body.length);
     return { fields: { ...answer.fields, ...others } as WindowFields, messages };
   }
+}
+
+/** A large page is parsed message by message, in slices. */
+async function parsePage<Page>(rendered: Buffer | Readable): Promise<Page> {
+  const body = await bytesOf(rendered);
+  if (body.length < ByteSlices.BYTES) return parseExact(String(body));
+  const slices = new ByteSlices();
+  await slices.spend(body.length);
+  const { messages, others } = splitList(body, 'messages');
+  const values: unknown[] = [];
+  for (const message of messages) {
+    await slices.spend(message.json.length);
+    values.push(message.value);
+  }
+  await slices.spend(body.length);
+  return { ...others, messages: values } as Page;
 }
 
 function bytesOf(body: Buffer | Readable): Buffer | Promise<Buffer> {

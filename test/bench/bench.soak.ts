@@ -102,5 +102,6 @@ test('the stall of each command is measured', async () => {
   const args = ['--messages', '100,200', '--share', '0.01'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'stalls', ...args]);
   for (const row of ['`append`', '`salvage`', 'All commands']) assert.match(stdout, new RegExp(`^\\| ${row} (\\| [\\d.,]+ ){3}\\| .+ \\|$`, 'm'));
+  assert.match(stdout, /^\| rows in tools; .+ \| [\d.,]+ \| 200 200 200 \|$/m);
   assert.match(stdout, /^A plain append of the largest size stalls for [\d.,]+ ms\.\nCases above both/m);
 });

@@ -6,6 +6,7 @@
  * that is not there verbatim is looked for by its texts, files and results. Each text or file of
  * the prompt counts for only one message.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { ApiError } from '../../base/errors.ts';
 import { splitMessages, type ModelRequest } from '../../ingest/index.ts';
 import { isDirective } from '../../messages/directives.ts';
@@ -46,7 +47,11 @@ export function leftOutError(
   );
   if (indexes.length === 0 || endsVerbatim(body, indexes.length)) return undefined;
   const messages = splitMessages(body.chosenJson).filter((each) => isReadable(protocol, each));
-  const sent = new Sent(messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages }));
+  const prompt = messages.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages });
+  // The log may escape a text differently. Searching a large one for its pieces takes seconds.
+  const count = request.length - indexes.reduce((a, b) => Math.min(a, b));
+  if (isDeepStrictEqual(prompt.slice(-count), request.slice(-count))) return undefined;
+  const sent = new Sent(prompt);
   const lost = indexes.findLast((index) => !sent.claim(request.slice(index, index + 1)));
   if (lost === undefined) return undefined;
   return new ApiError(

@@ -6,7 +6,7 @@ import { nullOn } from '../../base/errors.ts';
 import { reasonOf } from '../../base/jobs/job.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { pause, within } from '../../base/pause.ts';
-import { listBytes, splitMessages } from '../../ingest/index.ts';
+import { listBytes, splitMessages, type MessageList } from '../../ingest/index.ts';
 import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
 import type { CallOutcome, Refusal, SizeKey, TooLong } from '../../models/index.ts';
 import { budgetWithin, fallbackOf, sizeKeyOf, type TrialFit } from '../plan/budgets.ts';
@@ -39,6 +39,7 @@ const SHARES_MAX = [1, 0.9];
  */
 const CROWDED_MS = [250, 500, 1000, 2000, 4000];
 const REFIT_WAIT_MS = 1000;
+const SAMPLE_BYTES = 1024 * 1024;
 
 /** For `catch`: returns null if a past window can no longer be read, as after an erasure. */
 const nullIfWindowGone = nullOn(
@@ -74,7 +75,13 @@ export class Attempts {
     this.#turn = turn;
     this.#model = sizeKeyOf(call);
     this.#measured = call.body.measure((messages) => ({
-      sent: this.#guarded(() => call.protocol.leastTokensOf(messages, call.body.fields)) || 0,
+      sent:
+        this.#guarded(() =>
+          call.protocol.leastTokensOf(
+            call.body.isHeavy ? newestOf(messages) : messages,
+            call.body.fields,
+          ),
+        ) || 0,
       bytes: listBytes(messages),
     }));
   }
@@ -252,4 +259,11 @@ export class Attempts {
     this.#parts.logger.warn(fields, "a call could not be fitted to its model's size");
     return false;
   };
+}
+
+/** The last messages, of about SAMPLE_BYTES. They bound the tokens of a list that is too heavy to parse again. */
+function newestOf(messages: MessageList): MessageList {
+  let bytes = 0;
+  const older = messages.findLastIndex(({ json }) => (bytes += json.length) > SAMPLE_BYTES);
+  return messages.slice(older + 1);
 }
