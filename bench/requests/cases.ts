@@ -2,6 +2,7 @@
 import { ATTACHMENT_BYTES_MAX } from '../../src/contexts/index.ts';
 import {
   BODY_VALUES_MAX,
+  LIST_LENGTH_MAX,
   LIST_VALUES_MAX,
   PARSED_VALUES_MAX,
 } from '../../src/ingest/value-counter.ts';
@@ -147,7 +148,7 @@ function inManyArguments(shape: Shape, call: Call): RequestCase {
 function manyMessages(call: Call): RequestCase {
   const message = (i: number) => `{"role":"${i % 2 ? 'user' : 'assistant'}","content":${key(i)}}`;
   return chatCase(`many messages${call.isBeyond ? ', beyond the limit' : ''}`, call, (share) => {
-    const size = sizeOf(share, call.isBeyond ? Infinity : LIST_VALUES_MAX);
+    const size = sizeOf(share, call.isBeyond ? Infinity : 5 * LIST_LENGTH_MAX);
     return {
       messages: `${QUESTION},${repeat(message, { bytes: 42, values: 5 }, size)},${QUESTION}`,
     };

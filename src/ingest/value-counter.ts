@@ -13,6 +13,8 @@ export const WIDE_VALUES = 100_000;
 export const PARSED_VALUES_MAX = 500_000;
 /** Of all messages in a model's request. They are parsed one by one. */
 export const LIST_VALUES_MAX = 1_000_000;
+/** Of the messages in a model's request, which the store compares in one step. */
+export const LIST_LENGTH_MAX = 100_000;
 /** Of a body that a worker thread parses. A heap of 512 MB holds them. */
 export const BODY_VALUES_MAX = 4_000_000;
 /** A text of so many bytes costs about as much as one value. */
@@ -36,6 +38,8 @@ export class ValueCounter {
   values = 1;
   /** The most values and keys of an object or list that the outermost one holds. */
   widestChild = 0;
+  /** The commas of the outermost value so far. */
+  commas = 0;
   /** The most levels so far. */
   levels = 0;
   /** The collected wide values. They ascend, and none holds another. */
@@ -63,6 +67,7 @@ export class ValueCounter {
     let isOpen = true;
     while (isOpen && at < until) {
       const byte = bytes[at++];
+      if (byte === COMMA && this.#depth === 1) this.commas++;
       if (byte === COMMA || byte === COLON) this.values++;
       else if (byte === QUOTE) at = this.#text(at - 1);
       else if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) this.#open(at - 1);

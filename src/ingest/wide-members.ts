@@ -9,6 +9,7 @@ import { ByteSlices } from '../base/pause.ts';
 import { givenTwice, JsonScanner, parseJson } from './scanner.ts';
 import {
   BYTES_PER_VALUE,
+  LIST_LENGTH_MAX,
   LIST_VALUES_MAX,
   PARSED_VALUES_MAX,
   tooWide,
@@ -91,7 +92,13 @@ export async function scanRequest(
   return { fields: Object.fromEntries(fields), parsedBytes, texts, list };
 }
 
-function excessOf(name: string, { values, widestChild }: Count): ApiError | null {
+function excessOf(name: string, { values, widestChild, commas }: Count): ApiError | null {
+  if (commas >= LIST_LENGTH_MAX)
+    return tooMany(
+      name,
+      `${LIST_LENGTH_MAX.toLocaleString('en')} elements`,
+      'Leave out the oldest.',
+    );
   if (widestChild > PARSED_VALUES_MAX) return tooWide(`An element of ${name}`, PARSED_VALUES_MAX);
   return values > LIST_VALUES_MAX ? tooWide(name, LIST_VALUES_MAX) : null;
 }
@@ -139,8 +146,8 @@ function withSplices(bytes: Buffer, splices: readonly Splice[]): Buffer {
   return Buffer.from(buffer, byteOffset, length);
 }
 
-type Count = Pick<ValueCounter, 'values' | 'widestChild' | 'wide'>;
-const SCALAR: Count = { values: 1, widestChild: 0, wide: [] };
+type Count = Pick<ValueCounter, 'values' | 'widestChild' | 'commas' | 'wide'>;
+const SCALAR: Count = { values: 1, widestChild: 0, commas: 0, wide: [] };
 
 class SlicedScan extends JsonScanner {
   readonly slices = new ByteSlices();
@@ -150,7 +157,12 @@ class SlicedScan extends JsonScanner {
     if (!this.peekIsObject()) return;
     this.open();
     for (let count = 1; this.nextMember(); count++) {
-      if (count > MEMBERS_MAX) throw tooManyMembers();
+      if (count > MEMBERS_MAX)
+        throw tooMany(
+          'The request',
+          `${MEMBERS_MAX.toLocaleString('en')} members`,
+          'Move them into an object.',
+        );
       yield this.key();
     }
   }
@@ -173,10 +185,9 @@ class SlicedScan extends JsonScanner {
   }
 }
 
-function tooManyMembers(): ApiError {
-  const limit = MEMBERS_MAX.toLocaleString('en');
+function tooMany(subject: string, limit: string, remedy: string): ApiError {
   return new ApiError(
     'payload_too_large',
-    `The request has more than ${limit} members, which is the limit. Move them into an object.`,
+    `${subject} has more than ${limit}, which is the limit. ${remedy}`,
   );
 }

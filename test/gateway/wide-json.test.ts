@@ -1,7 +1,11 @@
 /** Wide JSON goes to the model and back as bytes, or is refused before anything is stored. */
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { BODY_VALUES_MAX, LIST_VALUES_MAX } from '../../src/ingest/value-counter.ts';
+import {
+  BODY_VALUES_MAX,
+  LIST_LENGTH_MAX,
+  LIST_VALUES_MAX,
+} from '../../src/ingest/value-counter.ts';
 import { PARSED_VALUES_MAX, WIDE_VALUES } from '../../src/ingest/value-counter.ts';
 import type { Seen } from '../support/model/index.ts';
 import { startGateway, user } from './calls/setup.ts';
@@ -70,6 +74,18 @@ test('wide arguments of a call are not parsed as values', async (t) => {
   assert.ok(parse.mock.calls.every(({ arguments: [text] }) => text !== WIDE));
 });
 
+test('a long text is written as JSON once, for the log', async (t) => {
+  const text = `{"rows":"${'a \\"b\\" '.repeat(10_000)}"}`;
+  const called = { name: 'f', arguments: text };
+  const call = { role: 'assistant', tool_calls: [{ id: 'c', type: 'function', function: called }] };
+  const messages = [user('Q'), call, { role: 'tool', tool_call_id: 'c', content: text }];
+  const body = JSON.stringify({ messages });
+  const stringify = t.mock.method(JSON, 'stringify');
+  assert.equal((await post('/apps/long/chat/completions', body)).status, 200);
+  const written = stringify.mock.calls.filter(({ result }) => String(result).length > text.length);
+  assert.equal(written.length, 1);
+});
+
 for (const isStreamed of [false, true]) {
   for (const [base, store] of [
     [`/contexts/echo-${isStreamed}`, true],
@@ -114,6 +130,7 @@ for (const [what, path, limit, body] of [
     '1,000,000',
     () => `{"messages":[${Array(4).fill(message(LIST_VALUES_MAX / 4))}]}`,
   ],
+  ['a list', CHAT, '100,000', () => `{"messages":${zeros(LIST_LENGTH_MAX + 1)}}`],
   ['system', CHAT, '500,000', () => chat(`"system":${zeros(PARSED_VALUES_MAX)},`)],
   [
     'members',

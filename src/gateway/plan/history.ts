@@ -66,6 +66,8 @@ export function itemKeysOf(messages: readonly ItemMessage[]): string[] {
   return itemsOf(messages).map(({ key }) => key);
 }
 
+const PLAIN_TEXTS = new Set<unknown>(['text', 'input_text', 'output_text']);
+
 type Keyed = Pick<Item, 'key'> & Partial<Item>;
 
 function keysOf(message: ItemMessage, speaker: string): Keyed[] {
@@ -73,7 +75,8 @@ function keysOf(message: ItemMessage, speaker: string): Keyed[] {
   // Fast path for a single plain text, which nearly all messages are. It gives the same key as the
   // general path below, without building the item.
   if (
-    part?.['type'] === 'text' &&
+    part !== undefined &&
+    PLAIN_TEXTS.has(part['type']) &&
     second === undefined &&
     speaker !== 'tool' &&
     Object.keys(part).length === 2

@@ -2,11 +2,12 @@
  * Checks what a cut takes from the store, such as a summary and recalled passages. If the program
  * sends its whole history, none of that may bring back what the program has changed or deleted.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { nullIfUnreadable } from '../../base/errors.ts';
-import { stringFrom, type JsonObject } from '../../base/json.ts';
+import { mayBeWide, stringFrom, type JsonObject } from '../../base/json.ts';
+import type { WireMessage } from '../../ingest/index.ts';
 import { readableText } from '../../messages/message-texts.ts';
 import { quotedText } from '../../messages/quoted-text.ts';
-import { mayBeWide } from '../../base/json.ts';
 import { valueKey } from '../../messages/turns.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
 import type { ModelCall } from '../call.ts';
@@ -50,7 +51,13 @@ export function hasPassages(request: readonly ItemMessage[], recalled: string): 
  */
 export function hasOutdated(window: Window, { protocol, body }: ModelCall): boolean {
   const { recalled, changed = [] } = window.fields;
-  const unchanged = window.messages.filter((_, i) => !changed.includes(i));
+  // Most windows end as the request does, and those messages need no normal form.
+  const isSent = (message: WireMessage, i: number): boolean => {
+    const sent = body.messages.at(i - window.messages.length);
+    if (sent === undefined) return false;
+    return sent.json.equals(message.json) || isDeepStrictEqual(sent.value, message.value);
+  };
+  const unchanged = window.messages.filter((each, i) => !changed.includes(i) && !isSent(each, i));
   const shown =
     unchanged.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages: unchanged });
   const stored = uncomparedIn(shown);
