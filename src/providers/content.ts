@@ -100,10 +100,11 @@ const OPENAI: ReadonlySet<string> = new Set(['openai', 'azure']);
 const OF_STORED_ITEM: ReadonlySet<string> = new Set(['itemId', 'annotations', 'logprobs']);
 
 /** `providerOptions` of the AI SDK as JSON text, from a model part or the metadata of a UI part; '' for none. */
-export function optionsOf({ kind, value, text }: StoredPart, names = ['providerOptions', 'callProviderMetadata', 'providerMetadata']): string {
+export function optionsOf(part: StoredPart, names = ['providerOptions', 'callProviderMetadata', 'providerMetadata']): string {
+  const { kind, value } = part;
   const name = names.find((field) => isObject(value[field]));
   if (name === undefined) return '';
-  const raw = memberText(text, name) ?? '{}';
+  const raw = memberText(part.text, name) ?? '{}';
   const given = Object.entries(objectOf(value, name) ?? {});
   if (given.length > 0 && given.every(([provider, options]) => isObject(options) && (kind === 'custom' || !OPENAI.has(provider)))) return raw;
   const kept = withMembers(raw, (provider, options) => {
