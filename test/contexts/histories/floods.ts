@@ -91,7 +91,7 @@ export const FLOODS: Record<string, Flood> = {
     },
   },
   cuts: {
-    formats: [11],
+    formats: [11, 12],
     *commands() {
       yield* room();
       const name = { seq: 3, idText: NO_BYTES, bytesMax: 1000 };
@@ -104,7 +104,7 @@ export const FLOODS: Record<string, Flood> = {
     },
   },
   messages: {
-    formats: [11],
+    formats: [11, 12],
     *commands(now) {
       yield* room();
       for (let batch = 0; batch < 12; batch++) {
