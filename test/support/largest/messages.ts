@@ -8,6 +8,7 @@ import {
   PIECE_BYTES,
   POLICY_LIMIT_MAX,
 } from '../../../src/contexts/index.ts';
+import { BODY_VALUES_MAX } from '../../../src/ingest/value-counter.ts';
 import {
   BODY_BYTES_DEFAULT,
   CALLS_MAX,
@@ -81,6 +82,17 @@ function fillLarge(stage: Stage, count: number): void {
   const large = described([{ ...assistant(text(prose(MESSAGE_BYTES - 1024))), token_count: 1 }]);
   for (let left = stage.most(count); left > 0; left--)
     stage.run({ type: 'append', ...appendOf(large) });
+}
+
+/** Tool steps whose results still run, each of the largest size and with so many JSON values. */
+function runningSteps(count: number, values: number): Json[][] {
+  const rows = times(Math.floor(values / 4), () => ({ a: [0] }));
+  const log = '\n'.repeat((MESSAGE_BYTES - JSON.stringify(rows).length) / 2 - 1024);
+  const running = (id: string) => ({ ...result(id), status: 'running', output: { rows, log } });
+  return times(count, (i) => [
+    assistant(call(`slow${i}`)),
+    { ...tool(running(`slow${i}`)), token_count: 1 },
+  ]);
 }
 
 export function attach(name: string, content: Uint8Array) {
@@ -173,17 +185,23 @@ export const APPENDS: Case[] = [
     }),
   ),
   on(CHAT, 'a cut of results with most values, which are running', async (stage) => {
-    const rows = times(MESSAGE_BYTES / 11, () => ({ a: [0] }));
-    const running = (id: string) => ({ ...result(id), status: 'running', output: { rows } });
-    const steps = times(stage.most(BODY_BYTES_DEFAULT / MESSAGE_BYTES), (i) => [
-      assistant(call(`slow${i}`)),
-      { ...tool(running(`slow${i}`)), token_count: 1 },
-    ]);
+    const count = BODY_BYTES_DEFAULT / MESSAGE_BYTES;
+    const steps = runningSteps(stage.most(count), BODY_VALUES_MAX / count - 100);
     stage.run(put({ policy: policyOf({ limit: 4 }) }));
     const { cutCount } = stage.header;
     await adds(stage, steps.flat());
     assert.ok(stage.header.keptSince !== undefined && stage.header.cutCount > cutCount);
   }),
+  // The fewer ones just stay on the main thread.
+  ...[5, 100]
+    .map((count) =>
+      on(WHOLE, `a cut of ${count} stored results with most values, which are running`, (stage) => {
+        for (const step of runningSteps(stage.most(count), MESSAGE_BYTES / 3)) fill(stage, step);
+        stage.run(put({ policy: policyOf({ limit: 4 }) }));
+        return cuts(stage);
+      }),
+    )
+    .map(changingAll),
   on(CHAT, 'a cut of large messages', (stage) => {
     stage.run(put({ policy: policyOf({ limit: POLICY_LIMIT_MAX }) }));
     fillLarge(stage, 400);
