@@ -20,7 +20,7 @@ import {
   type Rows,
 } from '../contexts/index.ts';
 import { unpackCommand } from '../ingest/index.ts';
-import { meteredRows, TooLong } from './served-rows.ts';
+import { commandRows, TooLong } from './served-rows.ts';
 
 interface Screening {
   /** The fences in the log that are not applied yet. */
@@ -60,10 +60,7 @@ export function screen(
   if (command === null || (header === undefined && creates(command))) return null;
   if (plain.length > costMax) throw new TooLong();
   // The trial gets no cache of heads, because that would keep the command's messages.
-  const rows: Rows = {
-    ...meteredRows(stored, costMax - plain.length),
-    ids: (id) => stored.ids?.(id),
-  };
+  const rows = commandRows(stored, costMax - plain.length);
   return replyToTrial(type, apply(rows, stampOf(data), command, formatOf(data)));
 }
 

@@ -9,6 +9,10 @@ const ROW_COST = 2048;
 /** Bounds of one batch: about a millisecond of work. */
 const BATCH_BYTES_MAX = 256 * 1024;
 const BATCH_ROWS_MAX = 128;
+/** Calls between two looks at the CPU time. Most commands make fewer. */
+const CALLS_PER_LOOK = 256;
+/** CPU time that counts like reading so many bytes: 12 MiB are 96 ms. */
+const BYTES_PER_MS = 128 * 1024;
 
 /** The work has spent its budget on the main thread. */
 export class TooLong extends Error {}
@@ -25,6 +29,35 @@ export function meteredRows(rows: Rows, costMax: number): Rows {
       left -= ROW_COST + (row?.length ?? 0);
       return row;
     },
+  };
+}
+
+/**
+ * As `meteredRows`, with a budget of CPU time too. A command of many steps reads mostly its own
+ * writes, but each step asks for the settings.
+ */
+export function commandRows(rows: Rows, costMax: number): Rows {
+  const metered = meteredRows(rows, costMax);
+  let calls = 0;
+  let endMs: number | undefined;
+  const count = (): void => {
+    if (++calls % CALLS_PER_LOOK !== 0) return;
+    const { user, system } = process.threadCpuUsage();
+    const nowMs = (user + system) / 1000;
+    endMs ??= nowMs + costMax / BYTES_PER_MS;
+    if (nowMs > endMs) throw new TooLong();
+  };
+  return {
+    header: (context) => rows.header(context),
+    config(context) {
+      count();
+      return rows.config(context);
+    },
+    get(table, context, key) {
+      count();
+      return metered.get(table, context, key);
+    },
+    ids: (context) => rows.ids?.(context),
   };
 }
 

@@ -132,6 +132,22 @@ describe('the worker gets the same rows, state hash, reply and events', () => {
   }
 });
 
+test('a command of many steps leaves the main thread only if they take long', async (t) => {
+  const clock = { user: 0, system: 0, step: 0 };
+  t.mock.method(process, 'threadCpuUsage', () => ({ ...clock, user: (clock.user += clock.step) }));
+  const { mock } = t.mock.method(replica.machine, 'apply');
+  const one = CASES.find(({ title }) => title.startsWith('call_end: most removals'));
+  const size = { length: 100, share: 1 / 4 };
+  for (const step of [0, 1_000_000]) {
+    clock.step = step;
+    replica.reset(new Map());
+    build(one?.conversation ?? assert.fail(), replica, size);
+    await play(one ?? assert.fail(), replica, size);
+    const results: unknown[] = mock.calls.map(({ result }) => result);
+    assert.equal(results.includes(POSTPONED), step > 0);
+  }
+});
+
 describe('a small command over large messages', () => {
   const count = 40;
   const storedBytes = count * MESSAGE_BYTES;
