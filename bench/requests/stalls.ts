@@ -77,7 +77,7 @@ export async function measureRequests(cases: readonly RequestCase[], share: numb
   const model = await startModel();
   let node = await startNode(model);
   const rows: [string, number | null, string][] = [];
-  for (const [i, one] of [...(process.env['NOPLAIN'] ? [] : [PLAIN_APPEND]), ...cases].entries()) {
+  for (const [i, one] of [PLAIN_APPEND, ...cases].entries()) {
     const { turns, repeated = '' } = one.make(share);
     const bodies = turns.map((turn) => Buffer.from(turn));
     model.isStreamed = one.isStreamed === true;

@@ -8,7 +8,7 @@
  */
 import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import { stringFrom } from '../../base/json.ts';
-import { pause } from '../../base/pause.ts';
+import { pause, yieldToIo } from '../../base/pause.ts';
 import { quotedId } from '../../contexts/index.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { contextNotFound, type OpenDraft } from '../../queries/index.ts';
@@ -88,6 +88,7 @@ export async function* findNamed(running: RunningCall, named: string): Findings 
     return yield { kind: 'aside', conversation, info };
   }
   const digests = LogDigests.of(running, context, messages);
+  if (call.body.isHeavy) await yieldToIo();
   const search = { call, conversation, messages, digests };
 
   const local = mayPlanLocally(running, context) ? await conversation.info('stale') : null;

@@ -10,7 +10,7 @@ import { isObject, type JsonObject } from '../../base/json.ts';
 import { ByteSlices } from '../../base/pause.ts';
 import { ID_BYTES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { EVERY_APP, parseFields, parsePut, type MessageName, WireMessage, withEntry, type PutSettings } from '../../ingest/index.ts';
+import { EVERY_APP, parseFields, parsePut, type MessageName, withEntry, type PutSettings } from '../../ingest/index.ts';
 import { asListed, itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
 import { redactedMessage } from '../../requests/index.ts';
 import { checkContextId } from '../../base/context-id.ts';
@@ -125,7 +125,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const from = requesterOf(request);
     if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config), RIGHTS, from);
     else {
-      const { seqs } = await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request), { from });
+      const { seqs } = await store.append(id, toJson({ messages: await messagesOf(given, null), create: settings }), null, () => clientOf(request), { from });
       request.audited = { ...request.audited, ...seqDetails(seqs) };
     }
     if (ofApp !== null) await store.putPlanned(id, ofApp);
@@ -199,7 +199,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     const { id } = request.params;
     const { items: given } = (await exactFields(bodyOf(request), ITEMS_BODY, config.depthMax)) as { items: readonly unknown[] };
     const key = idempotencyKey(request.headers['idempotency-key']);
-    const messages = messagesOf(given, key);
+    const messages = await messagesOf(given, key);
     const { seqs } = await store.append(id, toJson({ messages }), key, () => clientOf(request), { from: requesterOf(request) });
     request.audited = seqDetails(seqs);
     return sender.sendValue(reply, 200, listOfItems(messages.flatMap((message, i) => itemsOf({ ...message, seq: seqs[i] ?? 0 })), false));
@@ -281,9 +281,16 @@ function send({ store, sender }: ApiRouteDeps, reply: FastifyReply, id: string, 
 }
 
 /** Repeated calls with a key must have the same ids. Throws ApiError invalid_request. */
-function messagesOf(items: readonly unknown[], key: string | null): ItemMessage[] {
-  return items.map((sent, i) => {
-    const item = isObject(sent) ? redactedMessage(WireMessage.of(sent)) : sent;
+async function messagesOf(given: readonly unknown[], key: string | null): Promise<ItemMessage[]> {
+  const slices = new ByteSlices();
+  const items: unknown[] = [];
+  for (const value of given) {
+    const json = toJson(value ?? null);
+    await slices.spend(json.length);
+    items.push(isObject(value) ? redactedMessage({ value, json }) : value);
+    await slices.spend(json.length);
+  }
+  return items.map((item, i) => {
     const given = messageOfItem(item);
     // A position that was copied from another conversation would name another item here.
     const message = POSITION.test(given?.id ?? '') ? messageOfItem({ ...(item as JsonObject), id: null }) : given;
