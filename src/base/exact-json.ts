@@ -5,6 +5,9 @@ const LONG_NUMBER = /[:,[]\s*(-?\d(?:[\d.]{15,}(?:[eE][+-]?\d+)?|[\d.]*[eE][+-]?
 /** Numbers that JSON.parse may round or spell differently. */
 const INEXACT_NUMBER = /(?:^|[:,[])\s*-?(?:[\d.]{16}|\d+\.\d*0\b|0\.0{6}|[\d.]+[eE])/;
 const QUOTE_OR_NUMBER = /\\.|"|(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/g;
+/** A valid number in the place of a value. Quotes would make some other texts valid. */
+const WHOLE_NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?\s*[,\]}]/y;
+const BACKSLASH = 0x5c;
 /** Enough to print any double. */
 const DOUBLE_DIGITS = 17;
 
@@ -25,17 +28,48 @@ export class ExactNumber {
   }
 }
 
-/** JSON.parse for an object or a list. Only a text that needs an ExactNumber pays for a reviver. */
+/**
+ * JSON.parse for an object or a list. A number that needs an ExactNumber is parsed as a marked string:
+ * a reviver would take five times the time and the memory for all other values too.
+ */
 export function parseExact<T = unknown>(text: string, fits = fitsDouble): T {
   if (text.search(LONG_NUMBER) === -1) return JSON.parse(text);
-  const inexact = new Set<string>();
-  for (const [, literal = ''] of text.matchAll(LONG_NUMBER)) {
-    if (!fits(literal)) inexact.add(literal);
+  // Random, so that no string of a client begins with it. The result does not depend on it.
+  const mark = `#${Math.random().toString(36)}#`;
+  let marked = '';
+  let copied = 0;
+  let quote = text.indexOf('"');
+  let stringEnd = 0;
+  for (const { 0: match, 1: literal = '', index } of text.matchAll(LONG_NUMBER)) {
+    for (; quote !== -1 && quote < index; quote = text.indexOf('"', stringEnd))
+      stringEnd = endInString(text, quote + 1);
+    const end = index + match.length;
+    WHOLE_NUMBER.lastIndex = end - literal.length;
+    if (index < stringEnd || fits(literal) || !WHOLE_NUMBER.test(text)) continue;
+    marked += `${text.slice(copied, end - literal.length)}"${mark}${literal}"`;
+    copied = end;
   }
-  if (inexact.size === 0) return JSON.parse(text);
-  return JSON.parse(text, (_name, value: unknown, { source = '' }) =>
-    inexact.has(source) ? new ExactNumber(source) : value,
-  );
+  return copied === 0 ? JSON.parse(text) : unmarked(JSON.parse(marked + text.slice(copied)), mark);
+}
+
+/** Replaces the marked strings in place. */
+function unmarked<T>(value: T, mark: string): T {
+  if (typeof value === 'string' && value.startsWith(mark))
+    return new ExactNumber(value.slice(mark.length)) as T;
+  if (Array.isArray(value)) value.forEach((element, i) => (value[i] = unmarked(element, mark)));
+  else if (typeof value === 'object')
+    for (const name in value) value[name] = unmarked(value[name], mark);
+  return value;
+}
+
+/** Behind the string whose content begins at `from`; beyond the text's length if it does not end. */
+export function endInString(text: string, from: number): number {
+  for (let quote = text.indexOf('"', from); quote !== -1; quote = text.indexOf('"', quote + 1)) {
+    let escapes = 0;
+    while (text.charCodeAt(quote - 1 - escapes) === BACKSLASH) escapes += 1;
+    if (escapes % 2 === 0) return quote + 1;
+  }
+  return text.length + 1;
 }
 
 /** As parseExact, but a number also keeps its spelling, such as 1.0. */

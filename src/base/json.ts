@@ -3,7 +3,7 @@
  * order. It does not validate. Total: other text gives wrong spans within the same bounds.
  * Apply reads the spans, so a change of them needs a new command format.
  */
-import { ExactNumber } from './exact-json.ts';
+import { endInString, ExactNumber } from './exact-json.ts';
 import { readUtf8 } from './codec.ts';
 
 export type JsonObject = Readonly<Record<string, unknown>>;
@@ -101,15 +101,6 @@ export function stringEnd(text: Text, start: number): number {
 }
 
 // One loop for both kinds of text would be slower: V8 could not specialise it.
-function endInString(text: string, from: number): number {
-  for (let quote = text.indexOf('"', from); quote !== -1; quote = text.indexOf('"', quote + 1)) {
-    let escapes = 0;
-    while (text.charCodeAt(quote - 1 - escapes) === BACKSLASH) escapes += 1;
-    if (escapes % 2 === 0) return quote + 1;
-  }
-  return text.length + 1;
-}
-
 function endInBytes(text: Uint8Array, from: number): number {
   for (let at = from; ;) {
     // JSON inside a string has a quote every few bytes, and a search for each would cost more.

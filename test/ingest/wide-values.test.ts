@@ -1,6 +1,7 @@
 /** JSON is counted and validated without parsing it. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { parseExact } from '../../src/base/exact-json.ts';
 import { isJson, parseOr } from '../../src/base/json.ts';
 import { hasMoreValues, ValueCounter } from '../../src/ingest/value-counter.ts';
 
@@ -27,4 +28,13 @@ test('a long text is JSON exactly if JSON.parse takes it', () => {
     for (const text of [before, before + after.slice(1), ...inserted])
       assert.equal(isJson(text + padding), parseOr(text, undefined) !== undefined, text);
   }
+});
+
+test('one long number costs the other values no reviver', (t) => {
+  const text = String.raw`{"a":[12345678901234567890123,1.5],"b":"\":12345678901234567890123,"}`;
+  const parse = t.mock.method(JSON, 'parse');
+  assert.equal(JSON.stringify(parseExact(text)), text);
+  assert.ok(parse.mock.calls.every((call) => call.arguments.length === 1));
+  for (const broken of ['[012345678901234567890123]', '{"a":1,12345678901234567890123:2}'])
+    assert.throws(() => parseExact(broken), SyntaxError);
 });
