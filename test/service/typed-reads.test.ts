@@ -36,7 +36,7 @@ after(() => mesh.close());
 test('a context and its drafts have the values of their JSON', async () => {
   const info = await reads.here.info(ID, 'linearizable');
   assert.deepEqual(await reads.remote.info(ID, 'linearizable'), info);
-  const { settings: _settings, people: _people, ...shown } = info;
+  const { settings: _settings, people: _people, windowTokens: _tokens, ...shown } = info;
   const { body } = await (
     await mesh.leader(groupOf(ID))
   ).store.reads.read(ID, { verb: 'get' }, 'linearizable');

@@ -21,24 +21,37 @@ export function isChanceMatch(
 ): boolean {
   const removed = stored.slice(kept);
   if (removed.length === 0) return false;
-  const lastReceipt = receiptOf(log.findLast(receiptOf));
+  const receipts = log.flatMap((message) => receiptOf(message) ?? []);
   // Without receipts, nothing tells a model's answer from a program's.
   const isOfModel = ({ isAnswer, owner }: Item): boolean =>
-    isAnswer && (lastReceipt === undefined || receiptOf(log[owner]) !== undefined);
+    isAnswer && (receipts.length === 0 || hasAnswered(log, owner));
   const sentKeys = new Set(sent.map(({ key }) => key));
   if (stored.some((item) => isOfModel(item) && sentKeys.has(item.key))) return false;
-  if (sharesExchange({ stored, sent })) return false;
+  // A whole history may have brought answers that a model gave elsewhere.
+  const sentAll = receipts.at(-1)?.history !== undefined;
+  if (sentAll && sharesExchange({ stored, sent })) return false;
   if (known === 0) return true;
 
   if (!removed.some(isOfModel)) return false;
-  const changesLastAnswer =
-    removed.every(({ isAnswer }) => isAnswer) && sent[known]?.callId === undefined;
-  // A program that sends its whole history may edit the question after its own greeting.
-  const restartsHistory = kept === known && lastReceipt?.history !== undefined;
+  const addsOwnCall = sent[known]?.callId !== undefined && !removed.some(({ callId }) => callId);
+  const changesLastAnswer = removed.every(({ isAnswer }) => isAnswer) && !addsOwnCall;
+  // A program that has sent the model's answers back may edit the question after its greeting.
+  const restartsHistory = kept === known && sentAll && receipts.length > 1;
   return !changesLastAnswer && !restartsHistory;
 }
 
-/** Whether both have a question with the same answer. A program may have rewritten that answer. */
+/**
+ * Whether the message is the model's answer, or the program's rewriting of it. The latter follows
+ * its question after a gap, where the model's answer was removed.
+ */
+function hasAnswered(log: readonly StoredMessage[], index: number): boolean {
+  const [before, message] = [log[index - 1], log[index]];
+  if (receiptOf(message) !== undefined) return true;
+  if (before === undefined || message === undefined) return false;
+  return before.role !== message.role && before.seq + 1 < message.seq;
+}
+
+/** Whether both have a question with the same answer. */
 function sharesExchange({ stored, sent }: Items): boolean {
   const questions = (items: readonly Item[]) =>
     items.flatMap(({ key, isAnswer, callId }, i) => {

@@ -62,16 +62,19 @@ function messagesOf(words: string): ItemMessage[] {
   });
 }
 
-/** `…` opens a log that has ten older messages, not read yet. `~` stands for ten that no call may read. */
+/**
+ * `…` opens a log that has ten older messages, not read yet. `~` stands for ten that no call may
+ * read, and `-` for a removed one.
+ */
 function logOf(words: string): LogEnd {
   const isWhole = !/[…~]/.test(words);
-  const before = messagesOf(words.split(/[…~]/)[0] ?? '').length;
-  const all = messagesOf(words.replace(/[…~]/, '')).map((message, i) => ({
-    ...message,
-    seq: i + (i < before ? 1 : 11),
-    version: 0,
-    inserted_at: '',
-  }));
+  const before = messagesOf(words.split('~')[0] ?? '').length;
+  let seq = 0;
+  const all = (words.match(/\S+/g) ?? []).flatMap((word) => {
+    seq += /[…~]/.test(word) ? 10 : 1;
+    if (/[…~-]/.test(word)) return [];
+    return messagesOf(word).map((message) => ({ ...message, seq, version: 0, inserted_at: '' }));
+  });
   const prompt = promptOf(all);
   const log = { prompt, messages: all.slice(prompt.length), isWhole };
   return words.includes('~') ? { ...log, unreadAfter: before } : log;
@@ -156,7 +159,17 @@ const TABLE: readonly [
   ['the same after the last question', 'Q1 A1:s Q2 A2:t', 'Q2 C1 R1', '| Q2 C1 R1'],
   ['the same call again', 'Q1 C1 R1 A1:s Q2 A2:t', 'C1 R1 Q3', '| C1 R1 Q3'],
   ['an edit after an answer of the model', 'Q1 A1:s Q2 A2:t', 'A1 Q3', 'rewind to 2, | Q3'],
-  ['an edit after a rewritten answer', 'Q0 A0 Q1 A1 Q2 A2:t', 'Q1 A1 Q3', 'rewind to 4, | Q3'],
+  ['an edit after a rewritten answer', 'Q0 A0 Q1 - A1 Q2 A2:t', 'Q1 A1 Q3', 'rewind to 5, | Q3'],
+  [
+    'an edit in a history from elsewhere',
+    'Q1 A1 Q2 A2:t#3',
+    'Q1 A1 Q3',
+    'rewind to 2, | Q3 (whole)',
+  ],
+  ['the same exchange of the program again', 'Q0 A0 Q1 A1:s#3 Q2 A2:t', 'Q0 A0 Q3', '| Q0 A0 Q3'],
+  ['the same notice before each question', 'A9 Q1 A1:s#2', 'A9 Q2', '| A9 Q2'],
+  ['the same question with another own call', 'Q1 C1 R1 A1:s#3', 'Q1 C2 R2', '| Q1 C2 R2'],
+  ["the model's call under another id", 'Q1 C1:s#1', 'Q1 C2 R2', 'rewind to 1, | C2 R2 (whole)'],
   ['an early edit, before unread messages', 'Q1 A1 Q2 ~ Q8 A8', 'Q1 A1 Q3', 'rewind to 2, | Q3'],
   ['a history through unread messages', 'Q1 A1 ~ A8', 'Q1 A1 Q8 A8 Q9', '| Q9 (own history)'],
   ['the same, said to be whole', 'Q1 ~ A8', 'Q1 A1 Q8 A8 Q9', '| Q9 (own history)', WHOLE],
@@ -328,7 +341,7 @@ const TABLE: readonly [
   ],
   [
     'another answer to a question that returns',
-    'Q1 A1 Q1 A2:s#3',
+    'Q1 A1:r#1 Q1 A2:s#3',
     'Q1 A9 Q3',
     'rewind to 1, | A9 Q3 (whole)',
   ],
