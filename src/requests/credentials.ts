@@ -11,7 +11,7 @@ import { mentionsCredential, namesCredential, signsUrl, wordsOf } from './creden
 const { CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE } = SIGNS;
 
 /**
- * The part of a call that a JSON text is. In a `message`, only the tools are redacted, and in a
+ * The part of a call that a JSON text is. In a `message`, only tools and errors are redacted, and in a
  * `response` also the metadata that it repeats.
  */
 export type CallPart = 'parameters' | 'tools' | 'labels' | 'message' | 'response';
@@ -30,7 +30,11 @@ type Rule =
   | 'origin'
   /** As `origin`, with a member that tells a later prompt that the URL is incomplete. */
   | 'markedOrigin'
-  | 'url';
+  | 'url'
+  /** The value of an ordinary label. It stays unless it is plainly a credential. */
+  | 'label'
+  /** An error of the upstream or of a tool server. Its text may quote that server's URL. */
+  | 'error';
 
 /** Quick filter: a name that does not match changes no rule, and is not split into words. */
 const NOTABLE =
@@ -46,12 +50,14 @@ const OF_FUNCTION =
 const AROUND_TOOLS = /^(?:content|content_block|tool_changes|item|output|choices|delta|message)$/;
 const TOOLS_IN_MESSAGE = /^(?:tools?|tool_choice|mcp_servers)$/;
 /** Quick filter for messages and responses: one of those members, or an escaped letter. */
-const MAY_HAVE_TOOLS = /"(?:tools?|tool_choice|mcp_servers|metadata)"|\\u00[5-7]/;
+const MAY_HAVE_TOOLS = /"(?:tools?|tool_choice|mcp_servers|metadata|error)"|\\u00[5-7]/;
 const OF_TOOLS = /\b(?:tool|mcp|server|connector|plugin|integration)s?\b/;
 const URL_NAME = /\b(?:urls?|uris?|endpoints?|api base)$/;
 const FILE_NAME = /\b(?:image|file|audio|video)\b/;
 const USER_INFO = /(?<=^[a-z][\w+.-]*:\/\/)[^/?#]*(?=@)/i;
 const QUERY_PARAMETER = /([?&][^=?&#]*=)[^&#]+/g;
+const URL_IN_TEXT = /\b(?:http|ws)s?:\/\/[^\s"'<>]+/gi;
+const HEADER_VALUE = /^Bearer \S{16,}$/;
 const PIECES_MAX = 4096;
 
 /** `json` must be valid. Returns the same buffer if it has no credential. */
@@ -118,6 +124,7 @@ function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
   switch (outer) {
     case 'kept':
     case 'allSecret':
+    case 'error':
       return outer;
     case 'secret':
       return isPlain && DESCRIPTIVE.test(name) ? 'kept' : outer;
@@ -129,6 +136,7 @@ function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
     case 'messageTools':
       return OF_FUNCTION.test(name) ? 'kept' : settingRule(name, outer, isPlain);
     case 'labels':
+    case 'label':
       return isPlain ? labelRule(wordsOf(name)) : settingRule(name, outer, isPlain);
     case 'parameters':
     case 'url':
@@ -142,12 +150,13 @@ function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
 
 function messageRule(name: string): Rule {
   if (TOOLS_IN_MESSAGE.test(name)) return 'messageTools';
+  if (name === 'error') return 'error';
   return AROUND_TOOLS.test(name) ? 'message' : 'kept';
 }
 
 function labelRule(words: string): Rule {
   if (namesCredential(words)) return 'allSecret';
-  if (!URL_NAME.test(words)) return 'kept';
+  if (!URL_NAME.test(words)) return 'label';
   return /\bmcp\b/.test(words) ? 'origin' : 'url';
 }
 
@@ -176,6 +185,10 @@ const REPLACEMENTS: Partial<Record<Rule, Replacement>> = {
   origin: ofUrl(originOf),
   markedOrigin: ofUrl(originOf, `,"rest_of_url":${REDACTED_JSON}`),
   url: ofUrl(publicUrl),
+  label: ofUrl((text) =>
+    HEADER_VALUE.test(text) ? REDACTED : text.replace(URL_IN_TEXT, publicUrl),
+  ),
+  error: ofUrl((text) => text.replace(URL_IN_TEXT, originOf)),
 };
 
 /** `mark`: the JSON that follows a changed URL. */

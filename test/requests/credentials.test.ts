@@ -110,3 +110,21 @@ test("a label is hidden if its name is a credential's", () => {
   const nested = (secret: string) => ({ metadata: { env: { CRM_LOGIN: secret } } });
   assert.deepEqual(stored(nested('s3cr3t')), nested('[redacted]'));
 });
+
+test("an error that quotes a tool server's URL keeps only its origin", () => {
+  const failed = (url: string) => ({
+    response: {
+      error: { message: `Cannot reach ${url} in time` },
+      output: [{ type: 'mcp_list_tools', error: `424 for '${url}'` }],
+    },
+  });
+  const event = redactedEvent(JSON.stringify(failed('https://a.example/s/s3cr3t/mcp')));
+  assert.deepEqual(JSON.parse(event), failed('https://a.example'));
+});
+
+test('a label under an ordinary name loses a bearer token, and the password of a URL', () => {
+  const labels = { auth: 'Bearer s3cr3t-0123456789', hook: 'https://ada:s3cr3t@a.example/in' };
+  assert.deepEqual(stored({ metadata: { ...labels, plan: 'Bearer bonds' } }), {
+    metadata: { auth: '[redacted]', hook: 'https://[redacted]@a.example/in', plan: 'Bearer bonds' },
+  });
+});
