@@ -31,6 +31,11 @@ function vote(store: Store, person: string, seq: number): Store {
   return after(store, person, { type: 'patch_message', context: 'c', seq, ...patch });
 }
 
+function instruct(person: string): Store {
+  const summary = { instructions: 'Keep my diagnosis.', tokens: 0 };
+  return after(room(), person, made.put({ policy: made.policy({ strategy: 'summary', summary }) }));
+}
+
 function report(store: Store, person: string): Store {
   const counts = { inputTokens: 10, outputTokens: 5, cachedTokens: 0, toolTokens: 0 };
   return after(store, person, {
@@ -103,6 +108,8 @@ const ERASURES: Record<string, [() => Store, string, person?: string]> = {
   "the gateway's fields are its only metadata": [() => hers({ app: 'shop' }).say('bob'), '1,2'],
   'a backend has given her room a title': [() => room().put('', TITLE), '1, named'],
   'she has set its title': [() => room().put('cy', TITLE), 'nothing', 'cy'],
+  'she has set its instructions for summaries': [() => instruct('cy'), 'nothing, named', 'cy'],
+  'a backend has set them': [() => instruct('').put('cy', TITLE), 'nothing', 'cy'],
   'she has set its title in 0.5.0': [
     () => withoutContributions((store) => store.put('cy', TITLE)),
     'nothing, named',

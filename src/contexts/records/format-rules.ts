@@ -214,6 +214,8 @@ const FIRST_FORMAT = {
 
   /** The messages of a withdrawn compaction return in a refill (window/refill.ts). */
   refillAfterWithdrawal: WRITER_FORMAT,
+  /** An erasure names a room whose summary instructions its person has set (people/leftovers.ts). */
+  instructionTraces: WRITER_FORMAT,
 } as const;
 
 export type Rule = keyof typeof FIRST_FORMAT;

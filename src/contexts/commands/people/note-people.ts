@@ -243,7 +243,7 @@ function noteAuthors(
     // author (records/people/leftovers.ts, window/authored.ts).
     const traces = {
       isOpener: kind === 'formerOwner' || isCreator || person === firstAsker,
-      hasSetMetadata: isSender && setsAnonymousMetadata(change),
+      hasSetMetadata: isSender && (setsAnonymousMetadata(change) || setsInstructions(change)),
       edited: isSender ? editedBySender(change, earlier) : [],
     };
     return noteAuthor(change, { person, kind, traces });
@@ -253,6 +253,13 @@ function noteAuthors(
 function setsAnonymousMetadata(change: Change): boolean {
   if (hasRule(change.format, 'contributions')) return false;
   return change.command.type === 'put' && changesMetadata(change);
+}
+
+/** The instructions for summaries are the only setting with words, and store no writer. */
+function setsInstructions({ format, command, newConfig, configBefore }: Change): boolean {
+  if (!hasRule(format, 'instructionTraces') || command.type === 'copy') return false;
+  const instructions = newConfig?.policy.summary?.instructions;
+  return Boolean(instructions) && instructions !== configBefore?.policy.summary?.instructions;
 }
 
 /** The person who asks the context's first question in this command, or ''. */

@@ -21,6 +21,7 @@ const EDITED_BOUNDS_MAX = 128;
 const TRACES = record({
   /** The person created the context or asked first, so a title or system prompt may quote them. */
   isOpener: BOOL,
+  /** The person has set metadata without a writer, or the instructions for summaries. */
   hasSetMetadata: BOOL,
   /** Seq ranges of other people's messages that the person has edited or voted on. */
   edited: ASCENDING,

@@ -41,6 +41,8 @@ export function leavesTraces(target: Target, author: Author | null): boolean {
   const { rows, context, config, format } = target;
   const { isOpener, hasSetMetadata, edited } = tracesOf(author);
   if (minus(edited, erasedSeqs(rows, context)).length > 0) return true;
+  const hasInstructions = Boolean(config.policy.summary?.instructions);
+  if (hasRule(format, 'instructionTraces') && hasSetMetadata && hasInstructions) return true;
   const fields = Object.keys(asObject(parseOr(textOf(config.metadataText), null)));
   const mayHaveWords = hasRule(format, 'contributions')
     ? hasAnonymousValue(config)
