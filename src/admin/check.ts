@@ -57,8 +57,9 @@ function checkVariables(environment: Environment): { config: Config | null; prob
       return { config: problems.length === 0 ? config : null, problems };
     } catch (error) {
       if (!(error instanceof ConfigError)) throw error;
-      // A removed variable may now be missing.
-      if (!removed.has(error.variable)) problems.push(placedMessage(environment, error));
+      // A removed variable may now be missing. JWTs need either a key set or a secret.
+      const isRemoved = removed.has(error.variable) || (error.variable === 'FASTPACA_JWT_JWKS' && removed.has('FASTPACA_JWT_SECRET'));
+      if (!isRemoved) problems.push(placedMessage(environment, error));
       const culprit = error.requiredBy ?? error.variable;
       if (rest[culprit] === undefined) return { config: null, problems };
       removed.add(culprit);

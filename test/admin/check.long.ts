@@ -78,6 +78,8 @@ describe('the server\'s command line', () => {
     assert.deepEqual([checked.code, /FASTPACA_JWT_CONTEXTS is not set/.test(checked.out)], [0, true]);
     const wrong = await server(['--check'], { ...env, FASTPACA_JWT_CONTEXTS: '{sub}*' });
     assert.deepEqual([wrong.code, /^fastpaca: FASTPACA_JWT_CONTEXTS is/.test(wrong.err)], [1, true]);
+    const open = await server(['--check'], { FASTPACA_JWT_SECRET: env.FASTPACA_JWT_SECRET, FASTPACA_JWT_CONTEXTS: '{sub}/*' });
+    assert.match(open.err, /^fastpaca: FASTPACA_JWT_AUDIENCE must be set.*\n$/);
     const cluster = await startCluster(1, env, t);
     assert.match(await cluster.node(0).log(), /FASTPACA_JWT_CONTEXTS is not set/);
   });
