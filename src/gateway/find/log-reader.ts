@@ -19,12 +19,16 @@ import { PROMPT_MAX, promptOf, SEARCHED_MAX, type LogEnd } from '../plan/log-cha
 const KIB = 1024;
 /** A stored message has times, counts and a receipt, which the request's message lacks. */
 const STORED_FIELDS_BYTES = 512;
+/** An item that the request gives only by its id stands for a stored one of up to this size. */
+const REFERENCE_BYTES = 64 * KIB;
 /** No read exceeds the request's own bytes by more, so that it fits a small heap. */
 const EXTRA_BYTES_MAX = 16 * KIB * KIB;
 
 export interface RequestSize {
   readonly bytes: number;
   readonly messages: number;
+  /** The number of its messages that are only an id (plan/item-references.ts). */
+  readonly references?: number;
 }
 
 /** The part of a log that has been read, and its size. */
@@ -111,7 +115,8 @@ export class LogReader {
 
   #bound(requests: number, windows: number, kib: number): number {
     const { request, windowTokens } = this.#source;
-    const asStored = request.bytes + STORED_FIELDS_BYTES * request.messages;
+    const referenced = REFERENCE_BYTES * (request.references ?? 0);
+    const asStored = request.bytes + STORED_FIELDS_BYTES * request.messages + referenced;
     const bytes = requests * asStored + windows * windowTokens * CHARS_PER_TOKEN + kib * KIB;
     return Math.min(bytes, request.bytes + EXTRA_BYTES_MAX);
   }

@@ -17,6 +17,7 @@ import type { ModelCall } from '../call.ts';
 import { receiptOf, type Receipt } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { itemsOf } from '../plan/history.ts';
+import { namedId } from '../plan/item-references.ts';
 import { promptOf, type TurnRequest, type WritePlan } from '../plan/log-changes.ts';
 import { replacerOf } from '../plan/replaceable.ts';
 import { identityOf } from '../plan/retries.ts';
@@ -80,7 +81,8 @@ export async function* findNamed(running: RunningCall, named: string): Findings 
   const arrivedAt = parts.store.now();
   const isNew = call.destination.kind === 'new' && call.isAside !== true;
   const { context = named, metadata } = isNew ? await afterSummary(running, messages) : {};
-  const request = { bytes: call.body.messageBytes, messages: messages.length };
+  const references = messages.filter(namedId).length;
+  const request = { bytes: call.body.messageBytes, messages: messages.length, references };
   const conversation = new StoredConversation(parts, context, { client: call.client, request });
   if (call.isAside === true) {
     const info = await conversation.info();

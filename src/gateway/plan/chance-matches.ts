@@ -22,17 +22,15 @@ export function isChanceMatch(
   const removed = stored.slice(kept);
   if (removed.length === 0) return false;
   const receipts = log.flatMap((message) => receiptOf(message) ?? []);
-  // Without receipts, nothing tells a model's answer from a program's.
-  const isOfModel = ({ isAnswer, owner }: Item): boolean =>
-    isAnswer && (receipts.length === 0 || hasAnswered(log, owner));
+  const ofModel = new Set(modelsAnswers(log, stored));
   const sentKeys = new Set(sent.map(({ key }) => key));
-  if (stored.some((item) => isOfModel(item) && sentKeys.has(item.key))) return false;
+  if (stored.some((item) => ofModel.has(item) && sentKeys.has(item.key))) return false;
   // A whole history may have brought answers that a model gave elsewhere.
   const sentAll = receipts.at(-1)?.history !== undefined;
   if (sentAll && sharesExchange({ stored, sent })) return false;
   if (known === 0) return true;
 
-  if (!removed.some(isOfModel)) return false;
+  if (!removed.some((item) => ofModel.has(item))) return false;
   const addsOwnCall = sent[known]?.callId !== undefined && !removed.some(({ callId }) => callId);
   const changesLastAnswer = removed.every(({ isAnswer }) => isAnswer) && !addsOwnCall;
   // A program that has sent the model's answers back may edit the question after its greeting.
@@ -41,14 +39,20 @@ export function isChanceMatch(
 }
 
 /**
- * Whether the message is the model's answer, or the program's rewriting of it. The latter follows
- * its question after a gap, where the model's answer was removed.
+ * The model's answers, and a program's rewritings of them. A rewriting follows its question after a
+ * gap, where the model's answer was removed. In a log that did not come through the gateway, any
+ * reply to a question counts.
  */
-function hasAnswered(log: readonly StoredMessage[], index: number): boolean {
-  const [before, message] = [log[index - 1], log[index]];
-  if (receiptOf(message) !== undefined) return true;
-  if (before === undefined || message === undefined) return false;
-  return before.role !== message.role && before.seq + 1 < message.seq;
+function modelsAnswers(log: readonly StoredMessage[], stored: readonly Item[]): Item[] {
+  const hasReceipts = log.some(receiptOf);
+  const removedBefore = ({ owner }: Item): number => (log[owner]?.seq ?? 0) - owner;
+  return stored.filter((item, i) => {
+    if (!item.isAnswer) return false;
+    if (receiptOf(log[item.owner]) !== undefined) return true;
+    const question = stored[i - 1];
+    if (question === undefined || question.isAnswer) return false;
+    return !hasReceipts || removedBefore(item) > removedBefore(question);
+  });
 }
 
 /** Whether both have a question with the same answer. */

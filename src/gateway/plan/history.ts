@@ -198,7 +198,8 @@ export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): O
 
 /**
  * Corrects an overlap with a log whose middle is unread. The log's items from `unreadAt` on are its
- * newest. The request may go on through the unread part, which must then not be stored again.
+ * newest. If the request goes on into the unread part, that part stays. The plan then continues
+ * after the newest answer that both have, or else appends the rest of the request.
  */
 export function sparingUnread(
   log: readonly Item[],

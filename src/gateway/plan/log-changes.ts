@@ -222,7 +222,10 @@ export function withReferencesResolved(
   const isMissing = (i: number) => ids[i] !== undefined && items[i] === undefined;
   if (!isSearched(log) && ids.some((_, i) => isMissing(i)))
     return { kind: 'readMore', count: SEARCHED_MAX };
-  const unknown = sent.findIndex((message, i) => isReference(message) && items[i] === undefined);
+  // Before a reference that the log has, the others are history among its unread messages.
+  const historyEnd = log.unreadAfter === undefined ? 0 : items.findLastIndex(Boolean);
+  const isUnknown = (message: SentMessage, i: number) => isReference(message) && isMissing(i);
+  const unknown = sent.findIndex((message, i) => i >= historyEnd && isUnknown(message, i));
   if (unknown !== -1) {
     const path = `input[${unknown}]`;
     throw invalid(path, `The item_reference ${path} names no item of this conversation.`);
@@ -234,7 +237,7 @@ export function withReferencesResolved(
     return addsNothing ? message : copyOf(item);
   });
   const isFilledIn = sent.some((message, i) => message !== filled[i] && !isReference(message));
-  return { sent: filled, isFilledIn };
+  return { sent: filled.filter((message, i) => !isUnknown(message, i)), isFilledIn };
 }
 
 /** Plans a fork if log and request continue differently after the previous response. */

@@ -96,6 +96,21 @@ test('a response from before the reports is continued', async (t) => {
   assert.equal(await logOf('earlier'), 'Q1 A1 Q B');
 });
 
+test('a history of references reaches into the middle of a large log', async () => {
+  const turns = Array.from({ length: 100 }, (_, i) => ({ question: user(`Q${i}`), id: `a${i}` }));
+  const answer = { ...assistant('x'.repeat(20_000)), token_count: 5000 };
+  await append(
+    'referred',
+    turns.flatMap(({ question, id }) => [question, { ...answer, id }]),
+  );
+  await call(`${url}/v1/contexts/referred`, 'PUT', { token_budget: 8000 });
+  const history = turns.flatMap(({ question, id }) => [question, { type: 'item_reference', id }]);
+  const body = { model: 'gpt-4o', input: [...history.slice(0, 100), user('Q')] };
+  const { status, text } = await call(`${url}/v1/contexts/referred/responses`, 'POST', body);
+  assert.equal(status, 200, text);
+  assert.partialDeepStrictEqual(await get('referred'), { message_count: 102 });
+});
+
 test("at an application's URL, a request from before the reports forks", async (t) => {
   const path = 'apps/shop/chat/completions';
   const first = [user(telling('Q1'))];

@@ -151,6 +151,8 @@ const TABLE: readonly [
   ['a notice after an open question', 'Q1', 'A9 Q3', '| A9 Q3'],
   ['a notice before an earlier question', 'Q1 A1 Q2 A2', 'A9 Q1', '| A9 Q1'],
   ['the same notice again', 'Q1 A1:s A9 Q2 A2:t', 'A9 Q3', '| A9 Q3'],
+  ['the same in a log without receipts', 'Q1 A1 A9 Q2 A2', 'A9 Q3', '| A9 Q3'],
+  ['references to unread messages', 'Q1 A1 ~ Q8 A8', 'Q1 &A1 Q2 &A2 Q8 &A8 Q9', '| Q9'],
   ['a notice that opened the log', 'A9 Q1 A1:s#2 Q2 A2:t', 'A9 Q3', '| A9 Q3'],
   ['a regeneration after a notice', 'Q1 A1:s A9 Q2 A2:t', 'A9 Q2', 'rewind to 4, |'],
   ['an edit after a greeting', 'A9 Q1 A1:s#2 Q2 A2:t#4', 'A9 Q3', 'rewind to 1, | Q3 (whole)'],
