@@ -64,6 +64,9 @@ export async function signToken(
   clusterKey: Uint8Array,
 ): Promise<{ token: string; expiresAt: number }> {
   const { contexts, rights = ['read'], ttl_seconds: ttl = TTL_SECONDS.default, subject } = request;
+  // With a stray line break she would be another person, whom her erasure misses.
+  if (/\p{Cc}|\p{Surrogate}/u.test(subject ?? ''))
+    throw invalid('subject', "subject must be a user's id, without control characters.");
   const claims: Claims = {
     iss: key.name,
     sub: subject,

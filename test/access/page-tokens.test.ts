@@ -110,3 +110,8 @@ test('without read, the answer to a write has no settings, metadata or stored te
   assert.partialDeepStrictEqual((await writer('PUT /contexts/kept', {})).json, shown);
   assert.match((await ada('PUT /contexts/kept', {})).text, /4321.*hidden/);
 });
+
+test('a subject with a control character is refused', async () => {
+  const { status, json } = await backend('POST /tokens', { contexts: ['*'], subject: 'ada\n' });
+  assert.deepEqual([status, json['path']], [400, 'subject']);
+});
