@@ -19,6 +19,6 @@ export { SPELLING, spellingOf, speltMessageOf } from './spelling/outline.ts';
 export type { SpeltMessage } from './spelling/outline.ts';
 export { isPlainMessage } from './spelling/passages.ts';
 export { isThinking, outcomeOf, transcriptOf, type TranscriptMessage } from './transcript.ts';
-export { isRedacted, mapTools, REDACTED, REDACTED_JSON, withUsableTools } from './formats/tool-servers.ts';
+export { isRedacted, mapTools, OF_FUNCTION, REDACTED, REDACTED_JSON, withUsableTools } from './formats/tool-servers.ts';
 export { UNANSWERED } from './tools.ts';
 export { metadataOf } from './stored-parts.ts';

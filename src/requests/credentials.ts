@@ -5,7 +5,7 @@
 import { parseExact } from '../base/exact-json.ts';
 import { afterSpace, parseOr, SIGNS, stringEnd, valueEnd, type JsonObject } from '../base/json.ts';
 import type { WireMessage } from '../ingest/index.ts';
-import { REDACTED, REDACTED_JSON } from '../providers/index.ts';
+import { OF_FUNCTION, REDACTED, REDACTED_JSON } from '../providers/index.ts';
 import { mentionsCredential, namesCredential, signsUrl, wordsOf } from './credential-names.ts';
 
 const { CLOSE_ARRAY, CLOSE_OBJECT, COLON, COMMA, OPEN_ARRAY, OPEN_OBJECT, QUOTE } = SIGNS;
@@ -44,8 +44,6 @@ const NAME_CHARS_MAX = 256;
 const DESCRIPTIVE = /^(?:type|name|domain)$/;
 /** Keywords of JSON Schema whose members are named by the program, such as a property `password`. */
 const SCHEMA = /^(?:properties|patternProperties|\$defs|definitions)$/;
-const OF_FUNCTION =
-  /^(?:parameters|(?:in|out)put_?schema|input_examples|annotations|configs|_meta)$/i;
 /** The members of a message or of a stream's event that lead to tools. */
 const AROUND_TOOLS = /^(?:content|content_block|tool_changes|item|output|choices|delta|message)$/;
 const TOOLS_IN_MESSAGE = /^(?:tools?|tool_choice|mcp_servers)$/;

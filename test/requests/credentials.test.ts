@@ -30,6 +30,7 @@ const HOLDERS: Record<string, (secret: string) => object> = {
     private_key: secret,
     auth: { bearer: secret },
   }),
+  'names that are one word': (secret) => ({ PGPASSWORD: secret, appsecret: secret }),
   "a container's secrets": (value) => [
     { network_policy: { domain_secrets: [{ domain: 'a.example', name: 'KEY', value }] } },
   ],

@@ -77,9 +77,18 @@ test('a history whose credential was renewed is the same history', async () => {
   }
 });
 
+test('a function whose schema mentions redaction stays in later prompts', async () => {
+  const parameters = { type: 'object', properties: { mask: { enum: ['[redacted]'] } } };
+  await ask('contexts/masks', {
+    input: [adding({ type: 'function', name: 'hide', parameters }), user('First')],
+  });
+  await ask('contexts/masks', { input: 'Second' });
+  assert.match(sent(), /"name":"hide"/);
+});
+
 test('twenty ordinary labels come back as they were sent', async () => {
   const names = `env environment auth auth_method author authority secretary cookie_banner headers
-    password_reset tokenizer max_tokens token_budget first_token keyboard key api_key_name
+    password_reset tokenizer max_tokens token_budget first_token access_token_ttl key api_key_id
     bearer_bonds credentials_checked page_url`.split(/\s+/);
   assert.equal(names.length, 20);
   for (const some of [names.slice(0, 10), names.slice(10)]) {

@@ -8,6 +8,10 @@ import { isObject, type JsonObject } from '../../base/json.ts';
 export const REDACTED = '[redacted]';
 export const REDACTED_JSON = JSON.stringify(REDACTED);
 
+/** The members that describe a function to the model. They are never redacted in a message. */
+export const OF_FUNCTION =
+  /^(?:parameters|(?:in|out)put_?schema|input_examples|annotations|configs|_meta)$/i;
+
 /** Returns the tool to use in place of `tool`; undefined removes it. */
 type ToolMap = (tool: JsonObject) => JsonObject | undefined;
 
@@ -17,7 +21,8 @@ const LISTS = ['tools', 'mcp_servers', 'add', 'replace'];
 const SINGLES = ['tool', 'definition'];
 
 export function isRedacted(tool: JsonObject): boolean {
-  return JSON.stringify(tool).includes(REDACTED_JSON);
+  const settings = Object.entries(tool).filter(([name]) => !OF_FUNCTION.test(name));
+  return JSON.stringify(settings).includes(REDACTED_JSON);
 }
 
 /**
