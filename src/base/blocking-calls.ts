@@ -5,10 +5,13 @@
  */
 import { MessageChannel, receiveMessageOnPort } from 'node:worker_threads';
 import type { MessagePort, Transferable } from 'node:worker_threads';
+import { LruCache } from './lru-cache.ts';
 import { slices } from './time-slices.ts';
 
 /** The main thread answers within milliseconds. This only ends work that a bug has stopped. */
 const ANSWER_TIMEOUT_MS = 60_000;
+/** Memory of a cached row in addition to its bytes. */
+const ROW_BYTES = 256;
 
 /** The worker's end of a channel. Transfer its `port` with the request. */
 export interface CallChannel {
@@ -69,4 +72,40 @@ export function callMainThread({ port, signal }: CallChannel, question: unknown)
   const answer = receiveMessageOnPort(port)?.message as Answer | undefined;
   if (answer === undefined || 'failed' in answer) throw new Error('the main thread has failed');
   return answer.value;
+}
+
+/** The answer is a batch: the row, and those whose keys follow in steps of `step`. */
+export interface RowsQuestion<Table> {
+  readonly name: 'rows';
+  readonly table: Table;
+  readonly context: string;
+  readonly key: number | string;
+  readonly step: -1 | 0 | 1;
+}
+
+/** A worker's cached reader of the main thread's rows. It reads ahead in the direction of a scan. */
+export function remoteReader<Table extends string>(
+  channel: CallChannel,
+  { bytesMax, firstStep }: { readonly bytesMax: number; readonly firstStep: -1 | 1 },
+) {
+  // An entry is empty if there is no such row.
+  const cache = new LruCache<Uint8Array[]>(bytesMax, ([row]) => ROW_BYTES + (row?.length ?? 0));
+  const lastKeys = new Map<Table, number>();
+  const stepTo = (table: Table, key: number): -1 | 1 => {
+    const last = lastKeys.get(table) ?? key - firstStep;
+    lastKeys.set(table, key);
+    return key < last ? -1 : 1;
+  };
+  return (table: Table, context: string, key: number | string): Uint8Array | undefined => {
+    const prefix = `${table}\0${context}\0`;
+    const cached = cache.get(prefix + key);
+    if (cached !== undefined) return cached[0];
+    const step = typeof key === 'number' ? stepTo(table, key) : 0;
+    const question: RowsQuestion<Table> = { name: 'rows', table, context, key, step };
+    const [first, ...ahead] = callMainThread(channel, question) as Uint8Array[];
+    for (const [i, row] of ahead.entries())
+      cache.set(prefix + (Number(key) + (i + 1) * step), [row]);
+    cache.set(prefix + key, first === undefined ? [] : [first]);
+    return first;
+  };
 }

@@ -1,8 +1,7 @@
 /** Worker thread of long-reads.ts. It runs reads over rows of the main thread. */
 import type { ArchivedMessage, ArchiveSource } from '../../archiver/index.ts';
-import { ANSWER_BYTES_MAX, decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
-import { callMainThread, type CallChannel } from '../base/blocking-calls.ts';
-import { LruCache } from '../base/lru-cache.ts';
+import { ANSWER_BYTES_MAX, decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type Rows, type Table } from '../contexts/index.ts';
+import { callMainThread, remoteReader, type CallChannel, type RowsQuestion } from '../base/blocking-calls.ts';
 import { serveRequests } from '../base/threads.ts';
 import type { ReadResult, ReadVerb } from '../queries/index.ts';
 import { RenderCache } from './render-cache.ts';
@@ -20,8 +19,7 @@ export type LongAnswer = Omit<ReadResult, 'body'> & { readonly body: Uint8Array 
 
 /** Questions and the type of their answers. */
 interface Questions {
-  /** The row, and those that follow it in steps of `step`, as far as one answer goes; none if it does not exist. */
-  row: { readonly ask: { readonly table: Table; readonly key: RowKey; readonly step: 1 | -1 }; readonly answer: readonly Uint8Array[] };
+  rows: { readonly ask: RowsQuestion<Table>; readonly answer: readonly Uint8Array[] };
   archived: { readonly ask: { readonly seq: number; readonly to: number; readonly bytesMax: number }; readonly answer: ArchivedMessage | null };
   seqAfter: { readonly ask: { readonly version: number; readonly to: number }; readonly answer: number };
 }
@@ -36,9 +34,7 @@ class RemoteRows implements Rows, ArchiveSource {
   private readonly request: LongRead;
   private readonly contextConfig: ContextConfig;
   private readonly contextHeader: ContextHeader;
-  /** An entry is empty if there is no such row. */
-  private readonly known = new LruCache<readonly Uint8Array[]>(KNOWN_BYTES_MAX, ([row]) => row?.length ?? 0);
-  private lastSeq: number;
+  readonly get: Rows['get'];
 
   constructor(request: LongRead) {
     const config = decodeConfig(request.config);
@@ -47,7 +43,8 @@ class RemoteRows implements Rows, ArchiveSource {
     this.request = request;
     this.contextConfig = config;
     this.contextHeader = header;
-    this.lastSeq = header.lastSeq + 1;
+    // Most reads begin at the newest message.
+    this.get = remoteReader(request, { bytesMax: KNOWN_BYTES_MAX, firstStep: -1 });
   }
 
   config(): ContextConfig {
@@ -56,18 +53,6 @@ class RemoteRows implements Rows, ArchiveSource {
 
   header(): ContextHeader {
     return this.contextHeader;
-  }
-
-  get(table: Table, _context: string, key: RowKey): Uint8Array | undefined {
-    const name = `${table} ${key}`;
-    if (!this.known.has(name)) {
-      const isMessage = table === 'message' && typeof key === 'number';
-      const step = isMessage && key < this.lastSeq ? -1 : 1;
-      if (isMessage) this.lastSeq = key;
-      this.known.set(name, []);
-      for (const [i, row] of this.ask('row', { table, key, step }).entries()) this.known.set(isMessage ? `${table} ${key + i * step}` : name, [row]);
-    }
-    return this.known.get(name)?.[0];
   }
 
   message(seq: number, { to, bytesMax }: { readonly to: number; readonly bytesMax: number }): ArchivedMessage | null {

@@ -88,7 +88,7 @@ function answerTo(question: Question, { rows, id, header, fetched }: ServedConte
     }
     case 'seqAfter':
       return fetched.seqAfter(question.version, question.to);
-    case 'row': {
+    case 'rows': {
       const { table, key, step } = question;
       return batchOf(new TieredRows(rows, fetched).get(table, id, key), (distance) => {
         const seq = table === 'message' ? Number(key) + distance * step : 0;

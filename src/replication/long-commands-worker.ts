@@ -1,6 +1,6 @@
 /** Worker thread of long-commands.ts. It applies one command to rows of the main thread. */
-import { callMainThread, type CallChannel } from '../base/blocking-calls.ts';
-import { LruCache } from '../base/lru-cache.ts';
+import { callMainThread, remoteReader } from '../base/blocking-calls.ts';
+import type { CallChannel, RowsQuestion } from '../base/blocking-calls.ts';
 import { serveRequests } from '../base/threads.ts';
 import { applyEntry, decodeCommand, decodeMessageRow, formatOf } from '../contexts/index.ts';
 import { stampOf, type ContextConfig, type ContextHeader } from '../contexts/index.ts';
@@ -8,7 +8,6 @@ import type { Outcome, RowKey, Rows, Table, Write } from '../contexts/index.ts';
 
 /** A handler reads a row several times in a row, and the rows of a batch one after another. */
 const CACHE_BYTES_MAX = 32 * 1024 * 1024;
-const ROW_BYTES = 256;
 /** A command replaces at most 1,000 messages, so smaller former contents may stay in memory. */
 const COPY_BYTES_MIN = 8 * 1024;
 
@@ -29,8 +28,7 @@ export interface LongOutcome extends Omit<Outcome, 'writes'> {
 
 export type Question =
   | { readonly name: 'header' | 'config'; readonly context: string }
-  /** The answer is a batch: the row, and those whose keys follow in steps of `step`. */
-  | ({ readonly name: 'rows'; readonly step: -1 | 0 | 1 } & Omit<Write, 'value'>);
+  | RowsQuestion<Table>;
 
 /** A write that reads its value again when asked, so that the command need not hold it. */
 class CopyWrite implements Write, Copy {
@@ -58,18 +56,13 @@ class RemoteRows implements Rows {
   readonly #channel: CallChannel;
   readonly #headers = new Map<string, unknown>();
   readonly #configs = new Map<string, unknown>();
-  /** An entry is empty if there is no such row. */
-  readonly #rows = new LruCache<readonly Uint8Array[]>(
-    CACHE_BYTES_MAX,
-    ([row]) => ROW_BYTES + (row?.length ?? 0),
-  );
-  /** The key that was fetched last in each table, which tells the direction of a scan. */
-  readonly #lastKeys = new Map<Table, number>();
+  readonly #read: Rows['get'];
   /** The seqs of the large message rows that were handed out. */
   readonly #seqs = new WeakMap<Uint8Array, number>();
 
   constructor(channel: CallChannel) {
     this.#channel = channel;
+    this.#read = remoteReader(channel, { bytesMax: CACHE_BYTES_MAX, firstStep: 1 });
   }
 
   header(context: string): ContextHeader | undefined {
@@ -83,7 +76,7 @@ class RemoteRows implements Rows {
   }
 
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined {
-    const [row] = this.#rows.get(nameOf(table, context, key)) ?? this.#fetch(table, context, key);
+    const row = this.#read(table, context, key);
     if (table === 'message' && row !== undefined && row.length >= COPY_BYTES_MIN)
       this.#seqs.set(row, Number(key));
     return row;
@@ -97,32 +90,9 @@ class RemoteRows implements Rows {
     return new CopyWrite(this, { ...write, seq }, head);
   }
 
-  #fetch(table: Table, context: string, key: RowKey): readonly Uint8Array[] {
-    const step = this.#stepTo(table, key);
-    const batch = this.#ask({ name: 'rows', table, context, key, step }) as Uint8Array[];
-    for (const [distance, row] of batch.entries()) {
-      if (distance > 0)
-        this.#rows.set(nameOf(table, context, Number(key) + distance * step), [row]);
-    }
-    const first = batch.slice(0, 1);
-    this.#rows.set(nameOf(table, context, key), first);
-    return first;
-  }
-
-  #stepTo(table: Table, key: RowKey): -1 | 0 | 1 {
-    if (typeof key !== 'number') return 0;
-    const last = this.#lastKeys.get(table) ?? key;
-    this.#lastKeys.set(table, key);
-    return key < last ? -1 : 1;
-  }
-
   #ask(question: Question): unknown {
     return callMainThread(this.#channel, question);
   }
-}
-
-function nameOf(table: Table, context: string, key: RowKey): string {
-  return `${table}\0${context}\0${key}`;
 }
 
 serveRequests(
