@@ -11,6 +11,7 @@ export type ModelApi = 'openai' | 'anthropic';
 const NAMED = BASE_URLS.filter(Boolean).map((route) => route.replace(/:\w+/, '[^/?]+'));
 /** Many programs add a /v1 of their own to a base URL. */
 const URL_PARTS = new RegExp(`^/v1(${NAMED.join('|')})?(/v1(?=/))*(/[^?]*)(.*)$`);
+const FREE_PATH = /^\/(models|moderations|messages\/count_tokens|responses\/input_tokens)(\/|$)/;
 
 export interface SplitUrl {
   readonly base: string;
@@ -35,4 +36,9 @@ export function webSocketRefusal(url: string): ApiError | null {
   if (splitAtBase(url)?.path !== '/responses') return null;
   const message = 'The gateway has no WebSocket. Send each request as a POST to this URL.';
   return new ApiError('upgrade_required', message);
+}
+
+/** Whether a call at this path of the upstream costs nothing, unless its answer has a usage. */
+export function isFreePath(path: string): boolean {
+  return FREE_PATH.test(path);
 }

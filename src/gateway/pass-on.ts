@@ -3,6 +3,7 @@
  * usage, and records that for the bill. It stores no messages.
  */
 import { createParser } from 'eventsource-parser';
+import { isFreePath } from '../base/base-urls.ts';
 import { asObject, isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
 import { narrowResponse } from '../ingest/index.ts';
@@ -40,8 +41,6 @@ const RECORDED = [
   'duration',
 ];
 const BEGINNING_BYTES = 4096;
-/** Paths that cost nothing, unless their answer has a usage or a charge. */
-const FREE_PATHS = ['/messages/count_tokens', '/responses/input_tokens', '/moderations'];
 
 export interface Passing {
   readonly path: string;
@@ -63,7 +62,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   const stream = protocol && { protocol, accumulator: protocol.accumulator(fields, {}) };
   const usageRequest = protocol?.usageRequestOf(fields) ?? {};
   meter.notePayer(call.tenant, call.appName);
-  const mayBeFree = FREE_PATHS.includes(path);
+  const mayBeFree = isFreePath(path);
   const quantity = call.body && quantityOf(path, call.body);
   if (meter.hasPayer && !mayBeFree && quantity === null) meter.notePrompt(promptTokensOf(call));
   await assertWaiting(call, signal);

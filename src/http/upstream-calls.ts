@@ -19,7 +19,6 @@ export const MODEL_PATH = '/models/:model';
 const MODELS = '/models/';
 const MESSAGES = '/messages';
 const COUNT_TOKENS = '/messages/count_tokens';
-const INPUT_TOKENS = '/responses/input_tokens';
 
 export const UPSTREAM_CALLS: readonly UpstreamCall[] = [
   { name: 'createChatCompletion', path: '/chat/completions', kind: 'turn' },
@@ -32,7 +31,7 @@ export const UPSTREAM_CALLS: readonly UpstreamCall[] = [
   { name: 'createModeration', path: '/moderations', kind: 'json' },
   { name: 'rerank', path: '/rerank', kind: 'json' },
   { name: 'compactResponse', path: '/responses/compact', kind: 'json' },
-  { name: 'countInputTokens', path: INPUT_TOKENS, kind: 'json' },
+  { name: 'countInputTokens', path: '/responses/input_tokens', kind: 'json' },
   { name: 'countMessageTokens', path: COUNT_TOKENS, kind: 'json' },
   { name: 'createSpeech', path: '/audio/speech', kind: 'upload' },
   { name: 'createTranscription', path: '/audio/transcriptions', kind: 'upload' },
@@ -41,11 +40,6 @@ export const UPSTREAM_CALLS: readonly UpstreamCall[] = [
   { name: 'createImageEdit', path: '/images/edits', kind: 'upload' },
   { name: 'createImageVariation', path: '/images/variations', kind: 'upload' },
 ];
-
-/** Lists of models and counts of tokens are free. */
-export function isPaid(path: string): boolean {
-  return !isBelow(path, '/models') && path !== COUNT_TOKENS && path !== INPUT_TOKENS;
-}
 
 /** The family of the gateway's call that a request is at or below; null for any other request. */
 export function modelApiOf(url: string, headers: IncomingHttpHeaders = {}): ModelApi | null {

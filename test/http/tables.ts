@@ -99,6 +99,7 @@ export async function startApi({
   prices = new Map() as OwnPrices,
   recallOver = (_store: ContextService, _listing: Listing): Recall | null => null,
   gatewayOver = (_store: ContextService): Gateway | null => null,
+  extra = {} as Parameters<typeof startApp>[1],
 } = {}) {
   const groups = Array.from({ length: 256 }, (_, group) => group);
   const timeoutMs = 60_000;
@@ -136,6 +137,7 @@ export async function startApi({
         leaderOf: (group) => (group === 0 ? null : `of-${group}`),
         isBusy: () => false,
       },
+      ...extra,
     },
   );
   after(() => app.close().then(() => mesh.close()));

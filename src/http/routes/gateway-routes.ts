@@ -2,7 +2,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { mayReadRecords } from '../hooks/rights.ts';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
+import { BASE_URLS, isFreePath, type BaseUrl } from '../../base/base-urls.ts';
 import { ApiError, isErasure } from '../../base/errors.ts';
 import { yieldToIo } from '../../base/pause.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
@@ -15,7 +15,6 @@ import { hasKnownEncoding } from '../hooks/packed-bodies.ts';
 import { assertRight, isReading, type DeclaredCall } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import {
-  isPaid,
   MODEL_PATH,
   modelApiOf,
   routeOf,
@@ -147,7 +146,7 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const body = await modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
   const call = callOf(reply, body, deps);
   const assertBelowLimit = (app: string | undefined) => assertBelowDailyLimit(call, app, deps);
-  if (isPaid(path)) await assertBelowLimit(call.appName);
+  if (!isFreePath(path)) await assertBelowLimit(call.appName);
   if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
   const mayBeProviders = path.startsWith('/responses') && call.callerKey === 'passed';
   if (mayBeProviders && (await isProvidersChat(request, body.fields, deps)))

@@ -59,6 +59,7 @@ export async function startGateway({
   hasKey = true,
   mayRefuseWrites = (): boolean => false,
   summaries = undefined as GatewayOptions['summaries'],
+  extra = {} as Parameters<typeof startApp>[1],
 } = {}) {
   const model = await startModel();
   const config = { url: upstream || model.url, key: hasKey ? UPSTREAM_KEY : null, timeoutMs };
@@ -68,6 +69,7 @@ export async function startGateway({
   const { app, node, bill } = await startApi({
     env,
     prices,
+    extra,
     gatewayOver: (store) =>
       new Gateway({
         store,

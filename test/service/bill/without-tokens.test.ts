@@ -1,5 +1,8 @@
 /** Calls without tokens are on the bill, and count towards a daily limit. */
 import assert from 'node:assert/strict';
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import OpenAI, { toFile } from 'openai';
 import { dayOf } from '../../../src/base/time.ts';
@@ -36,6 +39,12 @@ const post =
   (path: string): Ask =>
   (client) =>
     client.post(path, { body: { model: 'm' } });
+
+const FREE_CALLS: Ask[] = [
+  ...['/responses/input_tokens', '/messages/count_tokens', '/moderations'].map(post),
+  (client) => client.models.list(),
+  (client) => client.models.retrieve('m'),
+];
 
 let apps = 0;
 
@@ -92,9 +101,26 @@ test('a call for text that reports no usage is on the bill', async () => {
 
 test('free and refused calls are on no bill', async () => {
   const free = { calls: 0, usd: 0, limit: 0 };
-  const paths = ['/responses/input_tokens', '/messages/count_tokens', '/moderations'];
-  for (const ask of [...paths.map(post), (client: OpenAI) => client.models.retrieve('m')])
+  for (const ask of FREE_CALLS)
     assert.deepEqual(await costOf(ask, answering({ input_tokens: 9 })), free);
   const refused: Ask = (client) => assert.rejects(speech('m')(client), { status: 400 });
   assert.deepEqual(await costOf(refused, (out) => out.writeHead(400).end('{}')), free);
+});
+
+test('a reached limit lets free calls pass', async () => {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'fastpaca-'));
+  const appsFile = join(folder.path, 'apps.json');
+  writeFileSync(appsFile, JSON.stringify({ shop: { max_usd_per_day: 5 } }));
+  const dailySpend = { usdToday: async () => 5, unpricedToday: () => [] } as never;
+  const limited = await startGateway({
+    upstream: upstream.url,
+    env: { FASTPACA_APPS_FILE: appsFile },
+    extra: { dailySpend },
+  });
+  const client = limited.client(null, { baseURL: `${limited.url}/v1/apps/shop` });
+  await assert.rejects(post('/embeddings')(client), { status: 429 });
+  for (const ask of FREE_CALLS) {
+    upstream.next.splice(0, Infinity, answering({ data: [] }));
+    await ask(client);
+  }
 });
