@@ -56,7 +56,7 @@ export async function fork({ reads, propose, attachments, origin, appDefaults }:
     const isResumed = slice !== null && slice.plan !== null && slice.plan.forkedFrom.version !== forkedFrom.version;
     if (hasReferences && !isResumed) await attachments.copy(source, id, body, UNTOUCHED).catch(cancel);
     const copiedSeq = slice === null ? lastSeq : isResumed ? 0 : Math.min(lastSeq, slice.fromSeq + slice.rows.length - 1);
-    query = { to: id, atSeq: forkedFrom.seq, version: forkedFrom.version, fromSeq: copiedSeq + 1, metadata: null };
+    query = { to: id, atSeq: forkedFrom.seq, version: forkedFrom.version, fromSeq: copiedSeq + 1, metadata: null, carriesAskers: true };
   }
 }
 

@@ -1,7 +1,8 @@
 /** The end of an erasure: its fence, its last census and a person's warning. The store runs no jobs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { HI, play, startApi } from '../tables.ts';
+import { decodeMessageRow, messageOf } from '../../../src/contexts/records/message.ts';
+import { HI, play, startApi, talk } from '../tables.ts';
 
 const { app, node } = await startApi();
 const { store } = node;
@@ -106,4 +107,23 @@ test('the register of erased people refuses a malformed digest, and names it', a
   const payload = { digests: ['a'.repeat(22), `${'a'.repeat(21)}/`] };
   const answer = await app.inject({ method: 'POST', url: '/v1/cluster/restore/erasures', payload });
   assert.deepEqual([answer.statusCode, answer.json().path], [400, 'digests[1]']);
+});
+
+test('an answer stays that of its asker in every step of a long fork that lacks her question', async () => {
+  const asked = (person: string) =>
+    `POST ~/messages {message: ${HI}} | fastpaca-user: ${person} => 201
+    POST ~/messages {message: {role: assistant, content: "for ${person}"}} => 201`;
+  await play(
+    app,
+    'long-room',
+    `PUT ~ {} => 201
+    POST ~/messages {${talk(1000)}} => 201
+    ${asked('dan')}
+    ${asked('eve')}
+    DELETE ~/messages/1003 => 2xx
+    POST ~/fork {id: long-fork} => 201`,
+  );
+  const row = node.machine.rowsOf('long-fork').get('message', 'long-fork', 1003);
+  const message = messageOf(decodeMessageRow(row) ?? assert.fail());
+  assert.deepEqual(message.carried?.askers, ['eve']);
 });
