@@ -43,7 +43,7 @@ export interface ForkQuery {
   readonly hasOwnership?: boolean;
   /** The cluster has the rule `carriedAskers`. */
   readonly carriesAskers?: boolean;
-  /** The plan has `copiedSeq`. Requests always set it, also for nodes of earlier releases. */
+  /** Only nodes of 0.6.0 read it. Without it, their plan lacks `copiedSeq`. */
   readonly isCounted?: boolean;
 }
 
@@ -75,8 +75,7 @@ export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row 
   if (seq > header.lastSeq) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   // Removed messages are left out: a message's seq in the copy is its rank among the current ones.
   const current = new Removals(rows, id).current(1, seq + 1, version);
-  const counted = query.isCounted === true && { copiedSeq: countOf(current) };
-  const plan = query.version === null ? { ...planOf(source, { seq, current, config: configOfCopy(source, query) }), ...counted } : null;
+  const plan = query.version === null ? { ...planOf(source, { seq, current, config: configOfCopy(source, query) }), copiedSeq: countOf(current) } : null;
   const messages: Uint8Array[] = [];
   let bytes = 0;
   let windowsOf: ReturnType<typeof windowsOfCopy> | undefined;
