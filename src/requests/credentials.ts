@@ -120,10 +120,6 @@ function nameOf(key: string): string {
 /** The rule for a member of an object with the rule `outer`. `isPlain`: no object and no list. */
 function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
   switch (outer) {
-    case 'kept':
-    case 'allSecret':
-    case 'error':
-      return outer;
     case 'secret':
       return isPlain && DESCRIPTIVE.test(name) ? 'kept' : outer;
     case 'message':
@@ -134,7 +130,6 @@ function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
     case 'messageTools':
       return OF_FUNCTION.test(name) ? 'kept' : settingRule(name, outer, isPlain);
     case 'labels':
-    case 'label':
       return isPlain ? labelRule(wordsOf(name)) : settingRule(name, outer, isPlain);
     case 'parameters':
     case 'url':
@@ -143,6 +138,9 @@ function ruleOf(name: string, outer: Rule, isPlain: boolean): Rule {
     case 'origin':
     case 'markedOrigin':
       return settingRule(name, 'tools', isPlain);
+    default:
+      // The other rules hold for all that is inside their value.
+      return outer;
   }
 }
 
