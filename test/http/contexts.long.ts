@@ -459,7 +459,8 @@ table(
   DELETE ~/messages/2 => 200 version: 8
   POST ~/fork {id: source-all} => 201 last_seq: 5
   POST ~/fork {id: source-less} => 201 last_seq: 4
-  GET ~-less/messages?limit=2 => 200 messages.id: [m1, m3], messages.seq: [1, 2], messages.version: [1, 2]
+  GET ~-less/messages?limit=2 => 200 messages.id: [m1, m3], messages.seq: [1, 2], messages.version: [1, 3]
+  GET ~-less/context => 200 messages.id: [m1, m3, m4, m5]
   POST ~/fork {id: source-empty, at_seq: 0} => 201 last_seq: 0
   POST ~/fork {id: source-all, at_seq: 3} => 409 error: context_exists
   POST ~/fork {id: source-twice} => 409 error: context_exists
