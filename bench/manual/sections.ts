@@ -5,6 +5,7 @@
 import { pgvectorBin } from '../../test/support/model/embeddings.ts';
 import { tableOf } from '../report/table.ts';
 import { embeddingTools, withEmbeddingServer } from './embedding-server.ts';
+import { PLAIN_APPEND } from '../requests/cases.ts';
 import { pickColumns, pickRows } from './excerpts.ts';
 import { file, npmPackage, postgres, program, type Files, type Need } from './needs.ts';
 
@@ -135,7 +136,12 @@ async function stalls(run: Run): Promise<string> {
   ];
   const rows = [...types.map((type) => `\`${type}\``), 'All commands'];
   const head = ['Command', '100 messages, ms', '100,000 messages, ms'];
-  return pickRows(printed, head, Object.fromEntries(rows.map((row) => [row, row])));
+  const commands = pickRows(printed, head, Object.fromEntries(rows.map((row) => [row, row])));
+  const requests = pickRows(printed, ['Request to a node', 'ms'], {
+    [PLAIN_APPEND.title]: 'A plain append of the largest size',
+    'All other requests': 'The worst of the others',
+  });
+  return `${commands}\n\n${requests}`;
 }
 
 async function size(run: Run): Promise<string> {

@@ -101,6 +101,8 @@ export async function measureRequests(cases: readonly RequestCase[], share: numb
   model.close();
   const boundMs = Math.max(STALL_MS_MAX, rows[0]?.[1] ?? 0);
   const above = rows.filter(([, stallMs]) => stallMs === null || stallMs > boundMs).length;
-  console.log(`\n${tableOf(['Request', 'Longest stall, ms', 'Statuses'], rows)}`);
+  const longestMs = Math.max(...rows.slice(1).map(([, stallMs]) => stallMs ?? Infinity));
+  const all = [...rows, ['All other requests', longestMs, '']];
+  console.log(`\n${tableOf(['Request', 'Longest stall, ms', 'Statuses'], all)}`);
   console.log(`\n${above} of ${cases.length} requests exceed ${figure(boundMs)} ms.`);
 }
