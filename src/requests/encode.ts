@@ -62,6 +62,7 @@ export async function encodeRequest(encoding: Encoding): Promise<CallRecord['req
     const more = await encoding.readMore(query).catch(nullIfUnreadable);
     if (more !== null) row = rowOf(steps, systemCount, more);
   }
+  if (row.text.length > REQUEST_ROW_BYTES_MAX) return null;
   const encoded = REQUEST_ROW.encode(row);
   if (encoded.length > REQUEST_ROW_BYTES_MAX) return null;
   const isRead = sources !== NO_SOURCES;

@@ -64,7 +64,7 @@ export async function recordOf(sent: SentRequest, recording: Recording): Promise
   }
   await slices.spend(list.length);
   const all = () => (continues ? splitMessages(list).map(({ json }) => json) : messages);
-  const outline = { ...ofList, ...promptOf(front, all, { comparison, before }) };
+  const outline = { ...ofList, ...(await promptOf(front, all, { comparison, before, slices })) };
   await slices.spend(list.length + (front[Slot.system]?.length ?? 0));
   const encoding = { comparison, sources, before, outline, readMore: read };
   const request = keepsRequest && fits ? await encodeRequest(encoding) : null;
@@ -88,11 +88,11 @@ export async function onlyLabels({ labels }: Pick<SentRequest, 'labels'>) {
 }
 
 /** The digest of the system prompt and the tools. It reads only what has changed. */
-function promptOf(
+async function promptOf(
   front: readonly Buffer[],
   messages: () => readonly Buffer[],
-  { comparison, before }: { comparison: Comparison; before: RequestOutline | null },
-): Pick<RequestOutline, 'systemCount' | 'toolsHash' | 'prompt'> {
+  { comparison, before, slices }: Pick<Encoding, 'comparison' | 'before'> & { slices: ByteSlices },
+): Promise<Pick<RequestOutline, 'systemCount' | 'toolsHash' | 'prompt'>> {
   // An imported request has no hash of its list, nor of its tools.
   const known = before?.listBytes === 0 ? null : before;
   // The message after the system prompt shows that the prompt has not grown.
@@ -102,6 +102,7 @@ function promptOf(
   const spoken = all.findIndex((json) => !isSystem(json));
   const systemCount = spoken === -1 ? all.length : spoken;
   const text = systemText([front[Slot.system] ?? NONE, ...all.slice(0, systemCount)]);
+  await slices.spend(text.length);
   const hasSameTools = known !== null && comparison.isSame(Slot.tools, Slot.system);
   const toolsHash = hasSameTools ? known.toolsHash : toolsHashOf(front[Slot.tools] ?? NONE);
   const hasPrompt = text !== '' || toolsHash.length > 0;
