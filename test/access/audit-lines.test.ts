@@ -69,7 +69,7 @@ for (const [level, reads] of ['off', 'operators', 'all'].entries()) {
 test('a line names the caller, the call and its outcome', async (t) => {
   const { ask, token, store, trail } = await open(t);
   const expect = (...wanted: object[]) => assert.partialDeepStrictEqual(trail.take(), wanted);
-  const wanted = { contexts: ['c'], rights: ['read'], subject: 'ada\n"' };
+  const wanted = { contexts: ['c'], rights: ['read'], subject: 'ada\\n"' };
   const user = await token(APP, wanted);
   const caller = { node: 'node-1', n: 1, who: 'app', via: 'key', tenant: 'acme' };
   expect({ ...caller, what: 'createToken', context: null, details: wanted, outcome: 'ok' });

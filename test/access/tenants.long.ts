@@ -287,7 +287,7 @@ test('the audit trail has changes, exports, cluster commands and refusals, and f
     return (await read()) !== '';
   });
   const ask = as('a', 3);
-  const token = await cluster.token(keyOf('a'), { contexts: ['x'], subject: 'ada\n"' }, 3);
+  const token = await cluster.token(keyOf('a'), { contexts: ['x'], subject: 'ada\\n"' }, 3);
   await ask('POST', '/contexts/x/messages', { message: said('private'), create: true });
   await ask('GET', '/contexts/x/messages');
   await ask('GET', '/contexts/none');
@@ -316,8 +316,8 @@ test('the audit trail has changes, exports, cluster commands and refusals, and f
       ['a', 'a', 'createToken', null, 'ok', 201],
       ['a', 'a', 'appendMessages', 'x', 'ok', 201],
       ['a', 'a', 'getMessages', 'x', 'ok', 200],
-      ['ada\n"', 'a', 'deleteContext', 'x', 'refused', 403],
-      ['ada\n"', 'a', 'streamContext', 'y', 'refused', 403],
+      ['ada\\n"', 'a', 'deleteContext', 'x', 'refused', 403],
+      ['ada\\n"', 'a', 'streamContext', 'y', 'refused', 403],
       ['a', 'a', 'deleteContext', 'x', 'ok', 202],
       ['FASTPACA_API_KEY', null, 'undrainNode', null, 'ok', 200],
     ],
