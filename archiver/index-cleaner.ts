@@ -4,6 +4,7 @@
  * last one, and a large index is left to deploy/postgres/fastpaca-scrub.sql. A request stays in
  * `fastpaca_reindex` until its rebuild, so any node can resume it.
  */
+import { scaled } from '../src/base/jobs/interval-scale.ts';
 import { Job } from '../src/base/jobs/job.ts';
 import { within } from '../src/base/pause.ts';
 import type { ArchiveOptions } from './options.ts';
@@ -152,7 +153,7 @@ export class IndexCleaner {
         if (!(await this.job.pause(POLL_MS))) return;
       }
       await pool.query(REBUILD);
-      this.restsUntil = performance.now() + table.bytes / REST_BYTES_PER_MS;
+      this.restsUntil = performance.now() + scaled(table.bytes / REST_BYTES_PER_MS);
     }
     await pool.query(COMPLETE, [table.request]);
   }

@@ -11,6 +11,7 @@ import { ConfigError, loadConfig } from './config/config.ts';
 import type { Config } from './config/config.ts';
 import { MODEL_ANSWERS_MS } from './base/constants.ts';
 import { messageOf, StartError } from './base/errors.ts';
+import { setIntervalScale } from './base/jobs/interval-scale.ts';
 import { createLogger } from './telemetry/log.ts';
 import type { NodeLogger } from './telemetry/log.ts';
 import type { Node as RunningNode } from './node.ts';
@@ -82,6 +83,7 @@ async function start(environment: Environment, pretty: boolean): Promise<void> {
   for (const reason of environment.warnings) logger.warn({ type: 'setting_overridden', reason }, 'setting without effect');
   // OpenTelemetry's SDK reads its settings from there.
   Object.assign(process.env, config.traces.variables);
+  setIntervalScale(process.env['TEST_INTERVAL_SCALE']);
   const runner = new Runner(config, logger);
   process.on('SIGTERM', () => runner.stop('SIGTERM'));
   process.on('SIGINT', () => runner.stop('SIGINT'));

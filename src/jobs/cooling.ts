@@ -15,6 +15,7 @@ import {
   type StoredImage,
 } from '../../archiver/index.ts';
 import { groupOf } from '../base/context-id.ts';
+import { scaled } from '../base/jobs/interval-scale.ts';
 import { Job, type JobLog } from '../base/jobs/job.ts';
 import type { ClusterNode } from '../cluster/index.ts';
 import {
@@ -102,7 +103,7 @@ export class Cooling {
   }
 
   async #run(): Promise<void> {
-    while (await this.job.pause(PASS_MS)) {
+    while (await this.job.pause(scaled(PASS_MS))) {
       try {
         await this.#resumeNode();
         await this.pass();
@@ -116,7 +117,7 @@ export class Cooling {
         this.job.failed(`conversations cannot become cold: ${publicText(error)}`);
         const fields = { type: 'cooling_failed', reason: errorText(error) };
         this.#options.logger.warn(fields, 'idle conversations stay on the nodes, will retry');
-        await this.job.pause(RETRY_MS);
+        await this.job.pause(scaled(RETRY_MS));
       }
     }
   }

@@ -3,6 +3,7 @@
  * messages, through the log; erases both in the archive; waits until every replica has removed them from its files; and then
  * proposes `purge_done` or `erase_done`. The contexts are listed in replicated state, so a new leader continues. Groups take turns.
  */
+import { scaled } from '../base/jobs/interval-scale.ts';
 import { Job, reasonOf } from '../base/jobs/job.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
@@ -107,7 +108,7 @@ export class Erasure {
       },
       afterPass: async () => {
         this.report();
-        if (!this.groups.isEmpty) await this.job.pause(options.retryMs ?? RETRY_MS);
+        if (!this.groups.isEmpty) await this.job.pause(options.retryMs ?? scaled(RETRY_MS));
       },
     });
     this.cleaner = new ReplicaCleaner(options);

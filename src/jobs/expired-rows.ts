@@ -3,6 +3,7 @@
  * leads. It is apart from erasure.ts, so that no number of expiries holds up a requested erasure.
  */
 import type { GroupId } from '../../raft/types.ts';
+import { scaled } from '../base/jobs/interval-scale.ts';
 import { Job, type JobLog } from '../base/jobs/job.ts';
 import { archiveErasure, ERASED_TABLES } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
@@ -44,7 +45,7 @@ export class ExpiredRows {
       afterPass: async (failures) => {
         if (failures.length === 0) return this.job.succeeded();
         this.job.failed(`cannot delete expired conversations: ${failures.join(', ')}`);
-        await this.job.pause(RETRY_MS);
+        await this.job.pause(scaled(RETRY_MS));
       },
     });
   }

@@ -3,6 +3,7 @@
  * write keeps them alive. There are no timers per context; an unchanged group is not read again before its next expiry.
  */
 import { inTurns } from '../base/in-turns.ts';
+import { scaled } from '../base/jobs/interval-scale.ts';
 import { Job, reasonOf } from '../base/jobs/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
@@ -78,7 +79,7 @@ export class Expiry {
   private async run(): Promise<void> {
     while (!this.job.isClosed) {
       await this.scanAll();
-      await this.job.pause(this.options.scanIntervalMs ?? SCAN_INTERVAL_MS);
+      await this.job.pause(this.options.scanIntervalMs ?? scaled(SCAN_INTERVAL_MS));
     }
   }
 

@@ -2,6 +2,7 @@
  * Removes the traces of purged contexts from this node's files, when the leader of a group requests it: truncates the
  * group's log and compacts storage. Groups share files, so they are compacted in batches. Steady erasures get a fifth of the time.
  */
+import { scaled } from '../base/jobs/interval-scale.ts';
 import { Job, reasonOf } from '../base/jobs/job.ts';
 import type { GroupId } from '../../raft/types.ts';
 import type { Storage } from '../storage/index.ts';
@@ -106,7 +107,7 @@ export class ReplicaCleaner {
     const open = (): Task[] => [...this.tasks.values()].filter(({ isDone }) => !isDone);
     for (let count = 0; count < open().length && count < BATCH_GROUPS_MAX; ) {
       count = open().length;
-      await this.job.pause(GATHER_MS);
+      await this.job.pause(scaled(GATHER_MS));
     }
     const tasks = open();
     // Neighbouring groups share files. None starves, since a sweep ends.
@@ -132,6 +133,6 @@ export class ReplicaCleaner {
     const creditMs = BURST_MS * PAUSE_FACTOR;
     const paidUntil = Math.max(this.paidUntil, startedAt) + (now - startedAt) * (1 + PAUSE_FACTOR);
     this.paidUntil = Math.min(paidUntil, now + creditMs + PAUSE_MS_MAX);
-    await this.job.pause(this.paidUntil - now - creditMs);
+    await this.job.pause(scaled(this.paidUntil - now - creditMs));
   }
 }

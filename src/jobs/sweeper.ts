@@ -7,6 +7,7 @@
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { inTurns } from '../base/in-turns.ts';
+import { scaled } from '../base/jobs/interval-scale.ts';
 import { Job } from '../base/jobs/job.ts';
 import { archiveErasure, hasOutdatedDepartures, hasReservationEnded } from '../contexts/index.ts';
 import type { ArchiveErasure } from '../contexts/index.ts';
@@ -80,7 +81,7 @@ export class Sweeper {
 
   open(): void {
     this.job.start(async () => {
-      while (await this.job.pause(POLL_MS)) await this.advance();
+      while (await this.job.pause(scaled(POLL_MS))) await this.advance();
     });
   }
 

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { after, type TestContext } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { freePort } from './ports.ts';
-import { commandOf, SERVER } from './programs.ts';
+import { commandOf, SERVER, SERVER_ENV } from './programs.ts';
 
 const READY_MS = 60_000;
 const POLL_MS_MAX = 200;
@@ -112,7 +112,7 @@ export class NodeProcess {
     const [command = '', ...args] = [...limited, ...commandOf(main)];
     // `fastpaca start` would read a .env of the checkout.
     const cwd = process.env['TEST_PROGRAM'] ? import.meta.dirname : undefined;
-    const child = spawn(command, args, { cwd, env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...this.env, ...extraEnv }, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(command, args, { cwd, env: { PATH: process.env['PATH'] ?? '', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '', ...SERVER_ENV, ...this.env, ...extraEnv }, stdio: ['ignore', 'pipe', 'pipe'] });
     const log = createWriteStream(this.logFile, { flags: 'a' });
     child.stdout?.pipe(log, { end: false });
     child.stderr?.pipe(log, { end: false });

@@ -10,6 +10,8 @@ export const ROOT = join(import.meta.dirname, '../..');
  * tests' processes do not overwrite.
  */
 export const SERVER_FLAGS = /\.(test|long|part)\.ts$/.test(process.argv[1] ?? '') ? ['--max-opt=2'] : [];
+/** Shortens the pauses of their background jobs, likewise. */
+export const SERVER_ENV = SERVER_FLAGS.length > 0 ? { TEST_INTERVAL_SCALE: '0.25' } : {};
 
 export const SERVER_SOURCE = join(ROOT, 'src/main.ts');
 /** Program of the tests' nodes. long/run.ts bundles it. */

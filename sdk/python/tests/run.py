@@ -38,6 +38,7 @@ class Server:
             "FASTPACA_API_KEY": KEY,
             "FASTPACA_RAFT_DATA_DIR": str(data),
             "FASTPACA_BALLAST_BYTES": "1048576",
+            "TEST_INTERVAL_SCALE": "0.25",
             **env,
         }
         self.start()
