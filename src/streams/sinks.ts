@@ -160,6 +160,8 @@ export class SseSink implements Sink {
       'cache-control': 'no-store',
       // Disables buffering in nginx.
       'x-accel-buffering': 'no',
+      // The connection ends with the stream. A client that is not told sends its next request there, and loses it.
+      connection: 'close',
     });
     response.flushHeaders();
     response.on('error', () => undefined);
@@ -175,12 +177,7 @@ export class SseSink implements Sink {
   }
 
   close(): void {
-    const { response } = this;
-    this.queue.end(() => {
-      response.end();
-      // Otherwise the connection would wait for another request.
-      response.req.socket.destroySoon();
-    });
+    this.queue.end(() => this.response.end());
   }
 
   tick(nowMs: number): void {

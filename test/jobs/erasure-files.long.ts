@@ -132,6 +132,7 @@ describe('erasure', () => {
     await cluster.ready();
     await converse('brief', 5);
     const stream = await fetch(`${url('brief')}/stream?cursor=0`, { headers: { accept: 'text/event-stream' } });
+    assert.equal(stream.headers.get('connection'), 'close', 'or a later call may be sent on the closing socket');
     const frames = stream.text();
     assert.equal((await call(url('brief'), 'PUT', { ttl_seconds: 1 })).json['ttl_seconds'], 1);
     await until('its end', async () => (await call(url('brief'))).status === 404);
