@@ -2,6 +2,7 @@
  * Process lifecycle: command line, signals, start, restart and exit. Exit codes: 0 after a clean stop; 1 after a failure, also
  * of --check or --restore; 2 if the command line, the configuration or the data prevent the start.
  */
+import { flushCompileCache } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { checkCommand, readArguments, restoreCommand, trialCommand, type CommandResult } from './admin/index.ts';
 import { createTerminalLogger, localUrl } from './telemetry/terminal-log.ts';
@@ -148,6 +149,8 @@ class Runner {
     try {
       this.node = await Node.start(this.config, this.logger, { fatal: (error) => this.fail(error, 'fatal'), restart: () => this.restart(), previous });
       this.logger.info({ type: 'console', url: `${localUrl(this.config)}/console/` }, 'console available');
+      // Node writes the cache at a clean exit, which a killed process never has.
+      flushCompileCache();
     } catch (error) {
       if (!(error instanceof StartError)) throw error;
       this.logger.error({ type: 'start_refused', reason: error.message }, error.message);

@@ -1,7 +1,6 @@
 /** Counts and sizes as the command line and the console show them. */
 
-const NUMBER = new Intl.NumberFormat('en');
-export const numberOf = (value: number): string => NUMBER.format(value);
+export const numberOf = (value: number): string => value.toLocaleString('en');
 
 export function counted(count: number, noun: string): string {
   return `${numberOf(count)} ${noun}${count === 1 ? '' : 's'}`;

@@ -1,11 +1,12 @@
 /** The HTTP application: fastify with the routes of the API, access checks and limits. node.ts listens and closes. */
-import { createServer, type IncomingMessage, type ServerOptions } from 'node:http';
+import type { IncomingMessage, ServerOptions } from 'node:http';
 import type { Duplex } from 'node:stream';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
 import { FamilyEraser } from '../families/index.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { NodeTls } from '../transport/index.ts';
+import { createServer } from '../base/node-http.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
 import type { OtlpTraces, RequestSpan } from '../telemetry/tracing.ts';
 import { mountAccessRoutes } from './routes/access-routes.ts';

@@ -2,13 +2,13 @@
  * Opens and serves the streams of a node. Clients' upgrades go through fastify's router to the same route as server-sent
  * events, so access checks, rate limits and traces apply as to every call under /v1.
  */
-import { createServer } from 'node:http';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Duplex } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { isVisible, type ContextHeader } from '../contexts/index.ts';
 import { contextAbsent } from '../queries/index.ts';
+import { createServer } from '../base/node-http.ts';
 import { webSocketRefusal } from '../base/base-urls.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError, stopping } from '../base/errors.ts';
