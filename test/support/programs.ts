@@ -14,8 +14,10 @@ export const SERVER_FLAGS = /\.(test|long|part)\.ts$/.test(process.argv[1] ?? ''
 export const SERVER_ENV = SERVER_FLAGS.length > 0 ? { TEST_INTERVAL_SCALE: '0.25' } : {};
 
 export const SERVER_SOURCE = join(ROOT, 'src/main.ts');
-/** Program of the tests' nodes. long/run.ts bundles it. */
+const CLI_SOURCE = join(ROOT, 'cli/fastpaca.js');
+/** Programs of the tests' nodes and commands. long/build.ts bundles them. */
 export const SERVER = process.env['TEST_SERVER'] ?? SERVER_SOURCE;
+const CLI = process.env['TEST_CLI'] ?? CLI_SOURCE;
 
 /**
  * Command line that runs `file`. With TEST_PROGRAM, the path of a binary or an installed
@@ -24,8 +26,8 @@ export const SERVER = process.env['TEST_SERVER'] ?? SERVER_SOURCE;
 export function commandOf(file: string): [string, ...string[]] {
   const program = process.env['TEST_PROGRAM'];
   const path = resolve(ROOT, file);
-  if (program && path === SERVER_SOURCE) return [resolve(program), 'start'];
-  if (program && path === join(ROOT, 'cli/fastpaca.js')) return [resolve(program)];
+  if (program && (path === SERVER || path === SERVER_SOURCE)) return [resolve(program), 'start'];
+  if (path === CLI_SOURCE) return program ? [resolve(program)] : [process.execPath, CLI];
   const isServer = path === SERVER || path.endsWith('/src/main.ts');
   return [process.execPath, ...(isServer ? SERVER_FLAGS : []), path];
 }

@@ -7,13 +7,14 @@
 import { execFile, execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { chmodSync, chownSync, cpSync, mkdtempSync, openSync, closeSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, mkdtempSync, openSync, closeSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { machinePostgres } from './machine-postgres.ts';
 import { freePort } from '../ports.ts';
+import { sharedFolder } from '../shared-folders.ts';
 
 const NOBODY = 65534;
 const READY_MS = 30_000;
@@ -56,6 +57,17 @@ export async function queryOnce<Row extends pg.QueryResultRow>(url: string, text
   }
 }
 
+/** The data directory of a new server. Copying it takes a fifth of the time of `initdb`. */
+function emptyCluster(bin: string, identity: { uid?: number; gid?: number }): string {
+  const folder = sharedFolder(`postgres${bin.replaceAll('/', '-')}`, (dir) => {
+    if (identity.uid !== undefined) chownSync(dir, NOBODY, NOBODY);
+    const flags = ['-D', join(dir, 'data'), '-U', 'postgres', '--auth=trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
+    const made = spawnSync(join(bin, 'initdb'), flags, { ...identity, cwd: dir, env: { ...process.env, LC_ALL: 'C' }, encoding: 'utf8' });
+    if (made.status !== 0) throw new Error(`initdb failed: ${made.error?.message ?? ''}${made.stderr}`);
+  });
+  return join(folder, 'data');
+}
+
 /** A Postgres that tests may stop, crash and start again. */
 export class PostgresServer {
   readonly port: number;
@@ -75,22 +87,16 @@ export class PostgresServer {
     process.on('exit', this.killAtExit);
   }
 
-  /** Creates an empty cluster and starts it: about a second. `bin`: the programs of another Postgres. `data`: a stopped server's directory, which is copied instead. */
+  /** Starts an empty cluster. `bin`: the programs of another Postgres. `data`: a stopped server's directory, which is copied instead. */
   static async start({ bin, data, settings = [] }: { readonly bin?: string | undefined; readonly data?: string; readonly settings?: readonly string[] } = {}): Promise<PostgresServer> {
     const dir = mkdtempSync(join(tmpdir(), 'fastpaca-postgres-'));
     const identity = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : {};
     if (identity.uid !== undefined) chownSync(dir, identity.uid, identity.gid);
     bin ??= machinePostgres(identity);
     if (bin === undefined) throw new Error('Postgres is missing: run test/tools/install.sh');
-    if (data === undefined) {
-      const flags = ['-D', join(dir, 'data'), '-U', 'postgres', '--auth=trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
-      const made = spawnSync(join(bin, 'initdb'), flags, { ...identity, cwd: dir, env: { ...process.env, LC_ALL: 'C' }, encoding: 'utf8' });
-      if (made.status !== 0) throw new Error(`initdb failed: ${made.error?.message ?? ''}${made.stderr}`);
-    } else {
-      cpSync(data, join(dir, 'data'), { recursive: true });
-      chmodSync(join(dir, 'data'), 0o700);
-      if (identity.uid !== undefined) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, dir]);
-    }
+    execFileSync('cp', ['-R', data ?? emptyCluster(bin, identity), join(dir, 'data')]);
+    chmodSync(join(dir, 'data'), 0o700);
+    if (identity.uid !== undefined) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, dir]);
     const server = new PostgresServer(await freePort(), dir, bin, identity);
     server.settings = settings;
     await server.run();
