@@ -1,6 +1,6 @@
 /**
  * Test reporter: a line per file with its duration, the slowest files, and coverage by module where it is measured. A failure is printed at
- * once, as the run may be cut off, and again at the end with the output of its file. A skipped test fails the run.
+ * once, as the run may be cut off, and again at the end with the output of its file. A skipped test fails the run, and so does a file that ends early.
  */
 import { relative, resolve } from 'node:path';
 import type { TestEvent } from 'node:test/reporters';
@@ -27,9 +27,16 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
   };
   const skipped: string[] = [];
   const durations = new Map<string, number>();
+  /** A process that exits early with code 0 counts as passed, but sends no summary. */
+  const unfinished = new Set<string>();
   for await (const { type, data } of events) {
     switch (type) {
+      case 'test:dequeue':
+        if (resolve(data.name) === data.file) unfinished.add(data.file);
+        break;
       case 'test:fail':
+        // The failure of a file's last hook is in no summary.
+        process.exitCode = 1;
         // A suite or file that fails only because of its tests adds nothing.
         if ('failureType' in data.details.error && data.details.error.failureType === 'subtestsFailed') break;
         fileResult(data.file).failures.push(data);
@@ -58,10 +65,13 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
         if (!success && file?.endsWith('.part.ts')) yield fileResult(file).output;
         const seconds = secondsOf(duration_ms);
         if (file === undefined) {
-          yield* slowest(durations);
+          for (const each of unfinished) yield `FAILED ${relative(process.cwd(), each)} ended before its last test\n`;
+          if (!success || unfinished.size > 0) process.exitCode = 1;
+          if (durations.size > 1) yield* slowest(durations);
           yield* summary(files, skipped, `${counts.passed} of ${counts.tests} tests passed, ${counts.skipped} skipped, in ${seconds.trim()} s\n`);
           break;
         }
+        unfinished.delete(file);
         const name = relative(process.cwd(), file);
         if (!name.endsWith('.part.ts')) durations.set(name, duration_ms);
         yield `${success ? 'ok    ' : 'FAILED'} ${seconds} s  ${name} (${counts.passed} of ${counts.tests})\n`;

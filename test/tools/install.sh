@@ -5,8 +5,7 @@
 # Run it as root, with Node.js 26, Python 3.15, Go 1.27, JDK 25, Maven 3.10 and micromamba on PATH,
 # as in .github/Dockerfile. A second run changes nothing.
 #
-#   install.sh               all that `.ci/run all` needs
-#   install.sh fixed         only what the fixed set of `.ci/run` needs
+#   install.sh               all that `.ci/run` needs
 #   install.sh embeddings    only llama.cpp and the embedding model
 #   install.sh languages     only the generators and libraries for Go and Java
 #   install.sh kubernetes    only the programs of the cluster that `npm run test:kubernetes` starts
@@ -167,13 +166,11 @@ if [[ ${1-} == languages ]]; then
 fi
 install_debian &
 apt=$!
-install_conda oldest newest
+install_conda "${!conda[@]}"
 install_npm . "$prefix/checkers"
 install_npm ../programs "$prefix/programs"
 install_go
 wait "$apt"
-if [[ ${1-} == fixed ]]; then exit; fi
-install_conda "${!conda[@]}"
 install_npm ../frameworks "$prefix/frameworks"
 install_python . "$prefix/python"
 install_python ../programs/pydantic-ai "$prefix/pydantic-ai"

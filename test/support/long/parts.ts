@@ -149,22 +149,35 @@ const PARTS: Readonly<Record<string, Part>> = {
   },
 };
 
-export const PART_NAMES = ['core', ...Object.keys(PARTS)];
-
-/** The steps that are no long tests. `.ci/run` has their command lines. */
-const COMMANDS_BY_PART: Readonly<Record<string, readonly string[]>> = {
+/** The steps of each part that are no long tests. commands.ts has their command lines. */
+const COMMANDS: Readonly<Record<string, readonly string[]>> = {
   check: ['check', 'lint'],
   short: ['short'],
   python: ['python'],
   install: ['test:install'],
 };
-export const COMMANDS = Object.values(COMMANDS_BY_PART).flat();
+/** A run that has the step X leaves out X-sample. */
+const FIXED_COMMANDS = ['check', 'lint', 'short', 'python-sample', 'test:install-sample'];
 
-/** The commands and long tests of a part, or of `all`. */
-export function stepsOf(part: string): string[] {
-  if (part === 'all') return [...COMMANDS, ...filesOf('test')];
-  const files = PART_NAMES.includes(part) ? filesOf(part) : [];
-  return [...(COMMANDS_BY_PART[part] ?? []), ...files];
+export const PART_NAMES = [...new Set([...Object.keys(COMMANDS), 'core', ...Object.keys(PARTS)])];
+
+/** `name`: of a part or a command, `all`, `fixed`, or the path of a folder or a long test. */
+export function stepsOf(name: string): string[] {
+  const parts = Object.values(PARTS);
+  if (name === 'all') return PART_NAMES.flatMap(stepsOf);
+  if (name === 'fixed') {
+    const chosen = [...Object.values(PROMISES), ...parts.flatMap(({ fixed }) => fixed)];
+    return [...new Set([...FIXED_COMMANDS, ...stepsOf('core'), ...matching(chosen)])];
+  }
+  if (name === 'core') {
+    const others = matching(parts.flatMap(({ files }) => files));
+    return matching(['**/*']).filter((file) => !others.includes(file));
+  }
+  if (PART_NAMES.includes(name)) {
+    return [...(COMMANDS[name] ?? []), ...matching(PARTS[name]?.files ?? [])];
+  }
+  if ([...FIXED_COMMANDS, ...Object.values(COMMANDS).flat()].includes(name)) return [name];
+  return existing(relative(ROOT, name.endsWith('.ts') ? name : join(name, '**/*.long.ts')));
 }
 
 /** Throws if a pattern matches nothing, as after the rename of a file. */
@@ -172,24 +185,10 @@ export function matching(patterns: readonly string[]): string[] {
   return patterns.flatMap((pattern) => existing(`test/${pattern}.long.ts`));
 }
 
-/** `name`: of a part, `fixed`, or the path of a folder or a file. */
-export function filesOf(name: string): string[] {
-  const parts = Object.values(PARTS);
-  if (name === 'fixed') {
-    const chosen = [...Object.values(PROMISES), ...parts.flatMap(({ fixed }) => fixed)];
-    return [...new Set([...filesOf('core'), ...matching(chosen)])];
-  }
-  if (name === 'core') {
-    const others = matching(parts.flatMap(({ files }) => files));
-    return filesOf('test').filter((file) => !others.includes(file));
-  }
-  const part = PARTS[name];
-  if (part !== undefined) return matching(part.files);
-  return existing(relative(ROOT, name.endsWith('.ts') ? name : join(name, '**/*.long.ts')));
-}
-
 function existing(pattern: string): string[] {
   const files = globSync(pattern, { cwd: ROOT });
   if (files.length > 0) return files;
-  throw new Error(`No test matches ${pattern}. The parts are: ${PART_NAMES.join(', ')}.`);
+  throw new Error(
+    `No test matches ${pattern}. Name all, fixed, share, a folder, a file, or a part: ${PART_NAMES.join(', ')}.`,
+  );
 }

@@ -1,22 +1,13 @@
-/** Splits the steps of `.ci/run` into shards that take about the same time. */
-import { COMMANDS } from './parts.ts';
-import { ALONE, CORES, jobsOf } from './schedule.ts';
+/** Splits steps into shards that take about the same time. */
 import { withTimes } from './times.ts';
 
-const runsAlone = (name: string): boolean => COMMANDS.includes(name) || ALONE.includes(name);
-
-/**
- * Gives each step to the shard with the least work so far. Long steps come first, and demanding
- * files before light ones, so that every shard has light files to run beside its clusters.
- */
+/** Gives each step to the shard with the least work so far. The costliest steps come first. */
 export function shardsOf(names: readonly string[], count: number): string[][] {
-  const alone = withTimes(names.filter(runsAlone)).toSorted((a, b) => b.seconds - a.seconds);
-  const sideBySide = jobsOf(names.filter((name) => !runsAlone(name)));
-  const shards = Array.from({ length: count }, () => ({ names: new Set<string>(), seconds: 0 }));
-  for (const { name, seconds } of [...alone, ...sideBySide]) {
-    const shortest = shards.reduce((a, b) => (b.seconds < a.seconds ? b : a));
-    shortest.names.add(name);
-    shortest.seconds += runsAlone(name) ? seconds : seconds / CORES;
+  const shards = Array.from({ length: count }, () => ({ names: [] as string[], cpuSeconds: 0 }));
+  for (const step of withTimes(names).toSorted((a, b) => b.cpuSeconds - a.cpuSeconds)) {
+    const lightest = shards.reduce((a, b) => (b.cpuSeconds < a.cpuSeconds ? b : a));
+    lightest.names.push(step.name);
+    lightest.cpuSeconds += step.cpuSeconds;
   }
-  return shards.map((shard) => names.filter((name) => shard.names.has(name)));
+  return shards.map((shard) => shard.names.toSorted());
 }

@@ -6,13 +6,13 @@ import { stepsOf } from './parts.ts';
 const TIMES_FILE = join(import.meta.dirname, 'times.tsv');
 const UNRECORDED: Times = { seconds: 30, cpuSeconds: 30 };
 
-interface Times {
+export interface Times {
   readonly seconds: number;
   readonly cpuSeconds: number;
 }
 
 export interface Step extends Times {
-  /** A command of `.ci/run`, or the path of a long test. */
+  /** A name of commands.ts, or the path of a long test. */
   readonly name: string;
 }
 
@@ -37,9 +37,9 @@ function readTimes(): Map<string, Times> {
 /** Never 0: a shard that has only such a step would look empty to the split. */
 const wholeSeconds = (seconds: number): number => Math.max(1, Math.ceil(seconds));
 
-export function recordTimes(step: string, measured: Times): void {
-  const existing = stepsOf('all');
-  const rows = [...readTimes().set(step, measured)]
+export function recordTimes(measured: ReadonlyMap<string, Times>): void {
+  const existing = [...stepsOf('all'), ...stepsOf('fixed')];
+  const rows = [...new Map([...readTimes(), ...measured])]
     .filter(([name]) => existing.includes(name))
     .map(([name, times]) =>
       [name, wholeSeconds(times.seconds), wholeSeconds(times.cpuSeconds)].join('\t'),

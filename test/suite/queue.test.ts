@@ -1,0 +1,121 @@
+/** The queue of `.ci/run`: what runs side by side, what a run records, and how it is continued. */
+import assert from 'node:assert/strict';
+import { existsSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { commandOf } from '../support/long/commands.ts';
+import { execute } from '../support/long/execute.ts';
+import { Results } from '../support/long/results.ts';
+import { runSteps } from '../support/long/run-steps.ts';
+import { jobsOf, nextJob } from '../support/long/schedule.ts';
+import { until } from '../support/processes.ts';
+
+const folder = mkdtempDisposableSync(join(tmpdir(), 'fastpaca-queue-'));
+after(() => folder.remove());
+
+const CLUSTER = 'test/cluster/cluster.long.ts';
+const OTHER_CLUSTER = 'test/cluster/routine.long.ts';
+const ALONE = 'test/torture/short-round.long.ts';
+const LIGHT = 'test/storage/wal.long.ts';
+
+test('two cores take three steps, and a second cluster only if nothing else waits', () => {
+  const next = (waiting: string[], running: string[]): string | undefined =>
+    nextJob(jobsOf(waiting), jobsOf(running), 2)?.name;
+  assert.equal(next([LIGHT, CLUSTER], ['lint']), CLUSTER);
+  assert.equal(next([LIGHT, OTHER_CLUSTER], [CLUSTER]), LIGHT);
+  assert.equal(next([OTHER_CLUSTER], [CLUSTER]), OTHER_CLUSTER);
+  assert.equal(next(['short'], [CLUSTER, OTHER_CLUSTER]), undefined);
+  assert.equal(next([LIGHT], [CLUSTER, 'lint']), LIGHT);
+  assert.equal(next([LIGHT], [CLUSTER, 'lint', 'python']), undefined);
+  assert.equal(next([ALONE], [LIGHT]), undefined);
+  assert.equal(next([LIGHT], [ALONE]), undefined);
+  assert.equal(next([ALONE, LIGHT], []), ALONE);
+  assert.equal(next([CLUSTER, 'lint'], ['tools']), 'lint');
+  assert.equal(next([CLUSTER, 'build'], []), 'build');
+});
+
+/** A run in which `failing` fails, and which is stopped as `last` begins. */
+async function runOn(commit: string, { resumes = false, failing = '', last = '' }) {
+  const stop = new AbortController();
+  const started: string[] = [];
+  let output = '';
+  const choice = { steps: [ALONE, CLUSTER, LIGHT], share: [LIGHT], installs: false, resumes };
+  const { isComplete } = await runSteps(choice, {
+    results: new Results(folder.path, { commit, isChanged: false }),
+    execute: async (step, logFile) => {
+      started.push(step);
+      if (step === last) stop.abort();
+      writeFileSync(logFile, `output of ${step}`);
+      return { hasPassed: step !== failing, seconds: 1, cpuSeconds: 1 };
+    },
+    print: (text) => void (output += `${text}\n`),
+    signal: stop.signal,
+  });
+  return { isComplete, started: started.toSorted(), output };
+}
+
+test('a run goes on after a failure, and --resume repeats only that step', async () => {
+  const first = await runOn('a', { failing: CLUSTER });
+  assert.deepEqual([first.isComplete, first.started], [false, ['build', CLUSTER, LIGHT, ALONE]]);
+  assert.deepEqual(first.output.match(/output of .*/g), [`output of ${CLUSTER}`]);
+  assert.ok(first.output.endsWith(`FAILED:\n  ${CLUSTER}\n`), first.output);
+  assert.ok(first.output.includes(`repeats:\n  ${LIGHT}\n`), first.output);
+
+  const second = await runOn('a', { resumes: true });
+  assert.deepEqual([second.isComplete, second.started], [true, ['build', CLUSTER]]);
+  assert.deepEqual((await runOn('a', { resumes: true })).started, []);
+});
+
+test('--resume trusts neither another commit nor a pass before a failure', async () => {
+  await runOn('b', {});
+  assert.equal((await runOn('c', { resumes: true })).started.length, 4);
+  await runOn('b', { failing: LIGHT });
+  assert.deepEqual((await runOn('b', { resumes: true })).started, ['build', LIGHT]);
+});
+
+test('a stopped run ends by naming what did not run', async () => {
+  const { isComplete, output } = await runOn('d', { last: CLUSTER });
+  assert.equal(isComplete, false);
+  assert.ok(output.endsWith(`Did not run:\n  ${CLUSTER}\n  ${LIGHT}\n`), output);
+  assert.deepEqual((await runOn('d', { resumes: true })).started, ['build', CLUSTER, LIGHT]);
+});
+
+const logFile = join(folder.path, 'log');
+const shell = (line: string, signal = new AbortController().signal) =>
+  execute(line, { logFile, env: process.env, signal });
+
+test("a step's result has its exit code, its output and the CPU of its children", async () => {
+  const { hasPassed, cpuSeconds } = await shell('node -p 1 && echo 2 >&2 && exit 3');
+  assert.deepEqual([hasPassed, readFileSync(logFile, 'utf8')], [false, '1\n2\n']);
+  assert.ok(cpuSeconds > 0);
+  assert.equal((await shell('true')).hasPassed, true);
+});
+
+test('a stop reaches all processes of a step', async () => {
+  const stop = new AbortController();
+  const [began, ended] = [join(folder.path, 'began'), join(folder.path, 'ended')];
+  const child = `trap "touch ${ended}; exit" TERM; touch ${began}; sleep 60 & wait`;
+  const result = shell(`sh -c '${child}' & wait`, stop.signal);
+  await until('the start of the child', () => existsSync(began));
+  stop.abort();
+  assert.equal((await result).hasPassed, false);
+  await until('the end of the child', () => existsSync(ended));
+});
+
+test('a file fails if it skips a test, ends early, or fails in its last hook', async () => {
+  const files = {
+    passes: "test('a', () => {});",
+    skips: "test('a', { skip: true }, () => {});",
+    exits: "test('a', () => process.exit(0));",
+    hook: "after(() => { throw new Error('x'); }); test('a', () => {});",
+  };
+  const passed: string[] = [];
+  for (const [name, code] of Object.entries(files)) {
+    const file = join(folder.path, `${name}.mjs`);
+    writeFileSync(file, `import { after, test } from 'node:test'; ${code}`);
+    const line = `env -u NODE_TEST_CONTEXT ${commandOf(file).line}`;
+    if ((await shell(line)).hasPassed) passed.push(name);
+  }
+  assert.deepEqual(passed, ['passes']);
+});
