@@ -141,6 +141,14 @@ describe('storage', () => {
     assert.deepEqual([await during, await listed('purging')], [[], ['a']]);
   });
 
+  it('scans a group without contexts once, and takes no empty range for an empty group', async (t) => {
+    const iterator = t.mock.method(Level.prototype, 'iterator');
+    const ids = async (range = {}) => (await storage.contexts(GROUP, { ...range, limit: 2 })).map(({ context }) => context);
+    assert.deepEqual([await ids(), await ids({ prefix: 'a' }), iterator.mock.callCount()], [[], [], 1]);
+    storage.put(GROUP, { table: 'header', context: 'a', key: '', value: Buffer.of(1) });
+    assert.deepEqual([await ids({ prefix: 'b' }), await ids({ after: 'a' }), await ids()], [[], [], ['a']]);
+  });
+
   it('reads see rows and deletions before, during and after their write', async () => {
     put(1, 'one');
     put(2, 'two');
