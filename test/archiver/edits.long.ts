@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import * as fc from 'fast-check';
-import '../support/seed.ts';
+import { ROUNDS } from '../support/seed.ts';
 import { Backlog, ArchiveReads, openArchive, type Archive } from '../../archiver/index.ts';
 import { groupOf } from '../../src/base/context-id.ts';
+import { setIntervalScale } from '../../src/base/jobs/interval-scale.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
+import { Erasure } from '../../src/jobs/erasure.ts';
 import { CountingMetrics, KeptLog } from '../support/archive/memory-archive.ts';
 import { memoryCluster, meshNode } from '../support/archive/memory-positions.ts';
 import { openDatabase, type TestDatabase } from '../support/postgres/postgres.ts';
@@ -20,6 +22,7 @@ let database: TestDatabase;
 let mesh: Mesh;
 let node: MeshNode;
 let archive: Archive;
+let erasure: Erasure;
 /** Runs ahead, so that restored messages are trimmed again. */
 let clockMs = Date.now();
 const log = new KeptLog();
@@ -32,8 +35,12 @@ before(async () => {
   mesh = await Mesh.start(1, { groups: Array.from({ length: GROUPS }, (_, group) => group), archive: new ArchiveReads(archive.reader), now: () => clockMs });
   node = mesh.node('node-1');
   archive.start('cluster');
+  setIntervalScale('0.02');
+  const erased = { isInUse: async () => true, erase: archive.erase.bind(archive), cleanIndex: async () => undefined };
+  erasure = new Erasure({ ...node, self: node.name, nodeOf: () => node.name, mayHaveHosted: () => [], archive: erased, logger: log });
 });
 after(async () => {
+  await erasure?.close();
   await archive?.close();
   await mesh?.close();
   await database?.close();
@@ -100,8 +107,9 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
 );
 
 describe('edits of archived conversations', () => {
-  test('Postgres and the API show the messages that a list would have, and every earlier window stays as it was', async () => {
+  test('Postgres and the API show the messages that a list would have, and every earlier window stays as it was, or goes with its erased content', async () => {
     let restored = 0;
+    const gone = { withMessage: 0, withSummary: 0 };
     await fc.assert(
       fc.property(fc.array(anyStep, { minLength: 25, maxLength: 45 }), async (steps) => {
         let id = await create();
@@ -170,21 +178,28 @@ describe('edits of archived conversations', () => {
           windows.set(headerOf(id).version, (await node.store.reads.read(id, { verb: 'window', query: NOW }, 'linearizable')).body.toString());
         }
         assert.deepEqual(await fromApi(id), list);
+        erasure.check(groupOf(id));
+        await until('the erasures', () => !headerOf(id).erasing);
         await settled(id);
         assert.deepEqual(await inPostgres(id), list);
         assert.deepEqual(await fromApi(id), list);
         for (const [atVersion, window] of windows) {
           const read = await node.store.reads.read(id, { verb: 'window', query: { ...NOW, atVersion, revision: JSON.parse(window).config_revision } }, 'linearizable').then(({ body }) => body.toString(), String);
-          // No erasure job runs here, but reads from the archive already leave out what is erased.
-          const isErased = erased.some((seq) => window.includes(`"seq":${seq},`)) || lost.values().some((text) => window.includes(`"${text}"`));
-          if (isErased && /no longer available/.test(read)) continue;
-          assert.equal(read, window, `version ${atVersion}`);
+          const hasMessage = erased.some((seq) => window.includes(`"seq":${seq},`));
+          const hasSummary = lost.values().some((text) => window.includes(`"${text}"`));
+          if (hasMessage || hasSummary) {
+            assert.match(read, new RegExp(`Version ${atVersion} is no longer available`));
+            gone[hasMessage ? 'withMessage' : 'withSummary']++;
+          } else {
+            assert.equal(read, window, `version ${atVersion}`);
+          }
         }
       }),
-      { numRuns: 25, endOnFailure: true },
+      { numRuns: 16 * ROUNDS, endOnFailure: true },
     );
     assert.ok(restored > 10, `only ${restored} changes needed the archive`);
-    assert.deepEqual(log.lines.filter(({ type }) => type !== 'archive_not_durable'), []);
+    assert.ok(gone.withMessage > 0 && gone.withSummary > 0, JSON.stringify(gone));
+    assert.deepEqual(log.lines.filter(({ type }) => type !== 'archive_not_durable' && type !== 'erased'), []);
   });
 
   test('votes on a trimmed message reach Postgres, and are no edits', async () => {
