@@ -29,7 +29,12 @@ import { Storage } from '../../src/storage/storage.ts';
 import { ContextService } from '../../src/service/contexts.ts';
 import { byGroup } from '../../src/cluster/cluster-node.ts';
 
-const TICK_MS = 5;
+/** Short ticks make short elections, but each group costs CPU in each tick. All groups together tick as often as in a real node. */
+const tickMsOf = ({ groups }: MeshOptions): number => Math.max(5, groups.length / 5);
+
+/** All nodes of a process share these, because threads and tokenizers take seconds to start. Idle threads end with the process. */
+export const ingest = new Ingest({ defaultModel: 'gpt-4o', limits: { messageBytesMax: 1024 * 1024, depthMax: 64 } });
+const longReads = new LongReads();
 
 /** Polls until `condition` holds; throws after a bound. */
 export async function until(what: string, condition: () => boolean | Promise<boolean>, ms = 30_000): Promise<void> {
@@ -140,8 +145,6 @@ export class MeshNode {
   /** Called once a snapshot has been handed to Raft, in the same turn: its rows are staged and not current yet. */
   onSnapshotCopied: (() => void) | null = null;
   private readonly ticker: ReturnType<typeof setInterval>;
-  readonly ingest = new Ingest({ defaultModel: 'gpt-4o', limits: { messageBytesMax: 1024 * 1024, depthMax: 64 } });
-  private readonly longReads = new LongReads();
 
   static async open(mesh: Mesh, name: NodeId, directory: string): Promise<MeshNode> {
     let node: MeshNode | null = null;
@@ -207,8 +210,8 @@ export class MeshNode {
       machine: this.machine,
       router: this.router,
       network: this.network,
-      ingest: this.ingest,
-      longReads: this.longReads,
+      ingest,
+      longReads,
       archive: mesh.options.archive ?? new ArchiveReads(null),
       metrics: createMetrics(),
       commandFormat: () => mesh.topology.formats.command,
@@ -224,7 +227,8 @@ export class MeshNode {
     });
     this.health = new Health({ self: name, host: this.host, cluster, unlinked: () => [], isStopped: (other) => mesh.running(other) === undefined, isLow: () => false, starting: () => null, hasSettledFormats: () => true, logger: { info: () => undefined, warn: () => undefined } });
     for (const { group, replica, damaged } of storage.groups()) if (damaged === null) this.host.addGroup(group, replica);
-    this.ticker = setInterval(() => this.host.tick(), TICK_MS);
+    if (mesh.topology.nodes.length === 1) for (const group of this.host.groups()) this.host.campaign(group);
+    this.ticker = setInterval(() => this.host.tick(), tickMsOf(mesh.options));
   }
 
   answer(kind: RequestKind, body: Uint8Array, reply: (answer: Uint8Array) => void): void {
@@ -238,7 +242,6 @@ export class MeshNode {
     clearInterval(this.ticker);
     this.host.stop();
     await this.machine.close();
-    await Promise.all([this.ingest.close(), this.longReads.close()]);
     await this.storage.close();
   }
 }

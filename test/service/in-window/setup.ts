@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { clock } from '../../http/tables.ts';
 import { startClaude, type Json } from '../../gateway/claude/setup.ts';
+import { ingest } from '../../support/mesh.ts';
 import { call } from '../../support/processes.ts';
 
 export const OPENING = '<earlier_messages>';
@@ -20,7 +21,7 @@ export function filler(turns: number): Json[] {
 
 export async function startStore() {
   const claude = await startClaude();
-  await claude.node.ingest.warmUp();
+  await ingest.warmUp();
   async function send(method: string, path: string, body?: object): Promise<Json> {
     clock.now += 1000;
     const { status, text, json } = await call(`${claude.url}/v1/contexts/${path}`, method, body);
