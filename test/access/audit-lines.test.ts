@@ -1,7 +1,7 @@
 /** The calls that get an audit line, the fields of a line, and the bounds of docs/access/audit.md. */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
-import { test, type TestContext } from 'node:test';
+import { after, mock, test, type TestContext } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
 import { outlineOf } from '../../src/ingest/outline.ts';
 import { GUARDED, openApp, times } from './app.ts';
@@ -14,12 +14,14 @@ const ACME = { 'fastpaca-tenant': 'acme' };
 const READ = 'GET /contexts/c';
 const DELETE = 'DELETE /contexts/c';
 
-/** The clock stands still, so all calls fall into one minute. */
+// The clock stands still, so all calls fall into one minute.
+const clock = mock.method(performance, 'now', () => 0);
+after(() => clock.mock.restore());
+
 async function open(t: TestContext, env: Record<string, string> = GUARDED, extra = {}) {
   const trail = new Trail(newDirectory());
   const audit = trail.open();
   t.after(() => audit.close());
-  t.mock.method(performance, 'now', () => 0);
   const node = await openApp(t, env, { audit, ingest: { outline: outlineOf }, ...extra });
   return { ...node, trail };
 }

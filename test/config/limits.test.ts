@@ -120,8 +120,10 @@ test('a client has 10 s for headers, 30 s for a request, and 60 s to read a larg
 
 test('a node takes 10,000 connections and three for each stream, and warns below 4096 files', (t) => {
   const logger = { info() {}, warn: t.mock.fn() };
+  const files = { soft: 0 };
+  t.mock.method(process.report, 'getReport', () => ({ userLimits: { open_files: files } }));
   const places = (soft: number) => {
-    t.mock.method(process.report, 'getReport', () => ({ userLimits: { open_files: { soft } } }));
+    files.soft = soft;
     return connectionPlaces({ streamConnectionsMax: 512 } as never, logger as never).connections;
   };
   assert.equal(places(1_000_000), 11_536);

@@ -112,6 +112,10 @@ it('a group in which nothing was applied is searched for expired contexts and dr
   });
   const sleep = t.mock.method(timers, 'setTimeout', () => timers.setImmediate(true));
   syncBuiltinESMExports();
+  t.after(() => {
+    sleep.mock.restore();
+    syncBuiltinESMExports();
+  });
   expiry.open();
   t.after(() => expiry.job.close());
   await enough;

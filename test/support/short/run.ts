@@ -4,7 +4,6 @@ import { resolve } from 'node:path';
 import { run } from 'node:test';
 import report from '../reporter.ts';
 import { ROUNDS } from '../seed.ts';
-import { filesIn, runsAlone } from './together.ts';
 
 const coverage = {
   coverage: true,
@@ -12,7 +11,7 @@ const coverage = {
   coverageIncludeGlobs: '{archiver,raft,src,cli/src,sdk/src}/**/*.ts',
 };
 
-const files = [...globSync('test/support/short/*.part.ts'), ...filesIn('*').filter(runsAlone)];
+const files = globSync('test/support/short/*.part.ts').toSorted();
 /** A process that exits early with code 0 counts as passed, but sends no summary. */
 const unfinished = new Set(files.map((file) => resolve(file)));
 
@@ -20,8 +19,16 @@ run({
   files,
   // One more than two cores, because some tests wait.
   concurrency: 3,
-  // Few tests run for long enough to repay V8's top compiler, and most of their objects die young.
-  execArgv: ['--max-opt=2', '--min-semi-space-size=32'],
+  execArgv: [
+    // Few tests run for long enough to repay V8's top compiler, and most of their objects die young.
+    '--max-opt=2',
+    '--min-semi-space-size=32',
+    // A full collection marks all that earlier files have loaded. By default, buffers cause many.
+    '--external-memory-accounted-in-global-limit',
+    '--initial-old-space-size=256',
+    '--single-threaded-gc',
+    '--no-flush-bytecode',
+  ],
   timeout: 600_000 * ROUNDS,
   ...(process.env['COVERAGE'] ? coverage : {}),
 })
