@@ -1,5 +1,4 @@
 /** Runs the tasks of a simulation one step at a time, in a seeded order and in virtual time. */
-import { mock } from 'node:test';
 import { slices } from '../../../src/base/time-slices.ts';
 import { seededRandom } from '../../raft/sim/clock.ts';
 
@@ -39,7 +38,7 @@ export class Scheduler {
    */
   run(steps: Iterator<void>): Promise<void> {
     // The end of a slice depends on real time, and would change the order of the tasks.
-    const endless = mock.getter(slices, 'isOver', () => false);
+    Object.defineProperty(slices, 'isOver', { value: false, configurable: true });
     return new Promise<void>((resolve, reject) => {
       const proceed = (): void => {
         try {
@@ -50,7 +49,7 @@ export class Scheduler {
         }
       };
       proceed();
-    }).finally(() => endless.mock.restore());
+    }).finally(() => Reflect.deleteProperty(slices, 'isOver'));
   }
 
   /** Resumes one task. False if none is due. */

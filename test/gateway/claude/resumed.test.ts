@@ -110,8 +110,10 @@ test('a program that sends only its question resumes with the same window', asyn
 function forgetPauses(t: TestContext): void {
   // oxlint-disable-next-line typescript/unbound-method
   const { get } = LruCache.prototype;
-  t.mock.method(LruCache.prototype, 'get', function (this: LruCache<Json>, key: string) {
+  // A mock would record thousands of calls, each with its stack.
+  LruCache.prototype.get = function (this: LruCache<Json>, key: string) {
     const value = get.call(this, key);
     return value?.recipe === undefined ? value : undefined;
-  });
+  };
+  t.after(() => void (LruCache.prototype.get = get));
 }

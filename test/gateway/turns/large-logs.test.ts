@@ -12,6 +12,9 @@ const OPENING = [user('Q1'), assistant('A1'), user('Q2'), assistant('A2')];
 const ENDING = [user('Q8'), assistant('A8'), user('Q9'), assistant('A9')];
 const REPORTS = 12;
 
+/** Each word is one token. A run of one letter would take far longer to count. */
+const prose = (bytes: number): string => ' information'.repeat(Math.ceil(bytes / 12));
+
 async function append(id: string, messages: readonly object[]): Promise<void> {
   const body = { create: true, messages };
   const { status, text } = await call(`${url}/v1/contexts/${id}/messages`, 'POST', body);
@@ -21,7 +24,7 @@ async function append(id: string, messages: readonly object[]): Promise<void> {
 /** 2.4 MB, followed by short messages. Only those fit the window. */
 async function addReports(id: string): Promise<void> {
   await call(`${url}/v1/contexts/${id}`, 'PUT', { token_budget: 500 });
-  const report = { ...user(`R ${'x'.repeat(200_000)}`), token_count: 50_000 };
+  const report = { ...user(`R${prose(200_000)}`), token_count: 50_000 };
   await append(id, [...Array.from({ length: REPORTS }, () => report), ...ENDING]);
 }
 
@@ -82,7 +85,7 @@ test('a call after a rewind reads few of the removed messages', async (t) => {
 
 test('the search for a system prompt ends at the first question', async (t) => {
   await append('asked', [system('S'), ...OPENING.slice(0, 1)]);
-  await append('asked', [{ ...assistant('x'.repeat(2 * MIB)), token_count: 50_000 }]);
+  await append('asked', [{ ...assistant(prose(2 * MIB)), token_count: 50_000 }]);
   await addReports('asked');
   await ask(t, 'contexts/asked/chat/completions', { messages: [system('T'), user('Q')] });
   assert.equal((await stored('asked'))[0], 'T');
@@ -98,7 +101,7 @@ test('a response from before the reports is continued', async (t) => {
 
 test('a history of references reaches into the middle of a large log', async () => {
   const turns = Array.from({ length: 100 }, (_, i) => ({ question: user(`Q${i}`), id: `a${i}` }));
-  const answer = { ...assistant('x'.repeat(20_000)), token_count: 5000 };
+  const answer = { ...assistant(prose(20_000)), token_count: 5000 };
   await append(
     'referred',
     turns.flatMap(({ question, id }) => [question, { ...answer, id }]),

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { test, type TestContext } from 'node:test';
-import { connect } from 'node:tls';
+import { connect, createSecureContext } from 'node:tls';
 import { slices } from '../../../src/base/time-slices.ts';
 import type { AppDeps } from '../../../src/http/app.ts';
 import { Connections, OVERDUE_PER_TURN } from '../../../src/http/connections.ts';
@@ -66,8 +66,11 @@ async function openTls(t: TestContext): Promise<NodeTls> {
   return tls;
 }
 
+/** The cheapest key exchange, as a crowd makes hundreds of them. */
+const secureContext = createSecureContext({ ecdhCurve: 'X25519' });
+
 function secure({ socket }: Wire): Wire {
-  return new Wire(connect({ socket, rejectUnauthorized: false }));
+  return new Wire(connect({ socket, secureContext, rejectUnauthorized: false }));
 }
 
 test('a turn reads a bounded number of requests, on new and on used connections', async (t) => {

@@ -366,7 +366,8 @@ for (const [name, config] of Object.entries({
         checkSums(copy, why);
         assert.deepEqual(copy.known, chat.known, why);
         for (const each of [chat, copy]) {
-          const lost = facts.filter((fact) => !each.summarise(1000).known.includes(fact));
+          const { known } = each.summarise(1000);
+          const lost = facts.filter((fact) => !known.includes(fact));
           // Without `pin`, the system prompt leaves as under last_n.
           if (each.head.leadingSeq === 0 || !('pin' in config)) assert.deepEqual(lost, [], why);
           assert.equal(each.head.summary?.isBehind ?? false, false, why);
