@@ -8,6 +8,7 @@ import { conversations, converse } from './models/conversation.ts';
 import { CachingRows, answered, explainedBothWays } from './models/windows.ts';
 import { decodeMessageRow, rowLinks, windowAt, windowNow, type NewMessage } from '../../src/contexts/index.ts';
 import { versionOfSeq } from '../../src/contexts/records/window-history.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 const encoder = new TextEncoder();
 
@@ -44,7 +45,7 @@ describe('generated edits', () => {
           if (version === rows.head.version) explainedBothWays(rows, view, { budgetTokens: budget, full: false });
         }
       }),
-      { numRuns: 30 },
+      { numRuns: 8 * ROUNDS },
     );
   });
 });
@@ -64,7 +65,7 @@ describe('generated votes', () => {
           checkWindow(voted, `after command ${i}`);
         }
       }),
-      { numRuns: 30 },
+      { numRuns: 8 * ROUNDS },
     );
   });
 
@@ -98,7 +99,7 @@ describe('generated rewinds', () => {
           checkWindow(copy, `rewind to ${to}`);
         }
       }),
-      { numRuns: 25 },
+      { numRuns: 8 * ROUNDS },
     );
   });
 });
@@ -115,7 +116,7 @@ describe('generated edits on other replicas', () => {
         }
         for (const other of others) assert.deepEqual(other.stored, one.stored);
       }),
-      { numRuns: 25 },
+      { numRuns: 8 * ROUNDS },
     );
   });
 });

@@ -6,6 +6,7 @@ import { copyCommand, decodeMessageRow, Removals, windowAt, type Command, type C
 import { append, assistant, call, codeOf, compact, created, MemoryRows, policy, put, system, textOf, tool, user } from '../support/contexts-fixture.ts';
 import { checkSums, checkWindow, fork, slices } from './models/edits.ts';
 import { anyMessage, anyPut, plainMessage } from './models/windows.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 function contentOf(row: MessageRow): string {
   return `${row.stampMs} ${row.tokens} ${row.edit?.stampMs ?? ''} ${textOf(row.bytes, row.roleStart)}`;
@@ -64,7 +65,7 @@ describe('a fork', () => {
         copy.run(append([], { rewindTo: anyRewind % (copy.head.lastSeq + 1) }));
         checkSums(copy, 'after a rewind');
       }),
-      { numRuns: 100 },
+      { numRuns: 30 * ROUNDS },
     );
   };
 

@@ -29,6 +29,7 @@ import {
 import { edit, edits } from './models/edits.ts';
 import { completePurge, DONE, PURGE, reborn, stepOf } from './models/restores.ts';
 import { answered, CachingRows } from './models/windows.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 const UNDELETE: Command = { type: 'undelete', context: 'c' };
 const SHA = 'a'.repeat(64);
@@ -117,7 +118,7 @@ test('apart from its versions, a context that skips goes on as the saved one doe
     }
     assert.deepEqual(cuts(rows), cuts(saved));
   });
-  await fc.assert(property, { numRuns: 15 });
+  await fc.assert(property, { numRuns: 6 * ROUNDS });
 });
 
 test('a summary or a fork that read the earlier life is refused', () => {

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import * as fc from 'fast-check';
 import { copyCommand, decodeTerm, metadataTerm, TERM_LENGTH_MAX, TERMS_MAX, type Command } from '../../src/contexts/index.ts';
 import { MemoryRows, append, put, user } from '../support/contexts-fixture.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 const setting = (context: string, metadata: unknown): Command => ({ ...put({ metadataText: Buffer.from(typeof metadata === 'string' ? metadata : JSON.stringify(metadata)) }), context });
 
@@ -47,7 +48,7 @@ describe('the index of metadata', () => {
         }
         assert.deepEqual(indexed(rows), terms);
       }),
-      { numRuns: 200 },
+      { numRuns: 60 * ROUNDS },
     );
   });
 

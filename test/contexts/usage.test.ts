@@ -5,6 +5,7 @@ import * as fc from 'fast-check';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, result, system, text, TOMBSTONE, usage, user } from '../support/contexts-fixture.ts';
 import { type NewMessage, type Outcome, type Reply } from '../../src/contexts/index.ts';
 import { CALIBRATION_MAX, learnCost } from '../../src/contexts/records/budget.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 const toolResult = (id: string, tokens: number): NewMessage => message('tool', [result(id)], { each: tokens });
 const twoMessages = (tokenBudget = 1000): MemoryRows => created({ tokenBudget }, [user(100), user(100)]);
@@ -233,7 +234,7 @@ describe('no usage report, however odd,', () => {
           }
         });
       }),
-      { numRuns: 100 },
+      { numRuns: 30 * ROUNDS },
     );
   });
 

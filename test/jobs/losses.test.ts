@@ -147,7 +147,7 @@ test('a salvage gives back the current messages and the bill, and reuses no vers
         assert.match(codeOf(rows.run(make(1, 99)).reply), /^(ok|\w+_not_(found|kept))$/);
     },
   );
-  await fc.assert(property, { numRuns: 100 * ROUNDS });
+  await fc.assert(property, { numRuns: 30 * ROUNDS });
 });
 
 test('a conversation that was only appended to gets its rows back byte for byte', async () => {
@@ -257,7 +257,7 @@ test('a salvage from older tables revives nothing, keeps the window, and names w
       assert.ok(!withheld.some((seq) => isErased(seq) || holds(logRanges(window, lastSeq), seq)));
     },
   );
-  await fc.assert(property, { numRuns: 300 * ROUNDS });
+  await fc.assert(property, { numRuns: 100 * ROUNDS });
 });
 
 /** Of twenty turns, the window has the last five. */

@@ -1,14 +1,14 @@
 /** Random conversations with stand-ins for the providers. simulation.long.ts runs many more. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { SEED } from '../support/seed.ts';
+import { ROUNDS, SEED } from '../support/seed.ts';
 import type { Fields } from './rules/json.ts';
 import { Claude } from './simulation/claude.ts';
 import { simulate } from './simulation/conversation.ts';
 import { Dice } from './simulation/dice.ts';
 
 it('no request is refused or lacks its floor, and valid reasoning stays', async () => {
-  for (let seed = SEED; seed < SEED + 10; seed++) await simulate(seed, {});
+  for (let seed = SEED; seed < SEED + 3 * ROUNDS; seed++) await simulate(seed, {});
 });
 
 it('the stand-in for Claude notices a changed prefix, a gap, and thinking that could have stayed', () => {

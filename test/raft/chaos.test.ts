@@ -11,8 +11,9 @@ import type { ConfState, Entry, Message, Random, Ready, ReplicaId } from '../../
 import { Disk } from './golden/disk.ts';
 import type { State, Write } from './golden/disk.ts';
 import { seededRandom } from './sim/clock.ts';
+import { ROUNDS } from '../support/seed.ts';
 
-const SEEDS = 150;
+const SEEDS = 40 * ROUNDS;
 const STEPS = 4000;
 const SETTLE_TICKS = 300;
 const FOUNDERS: readonly ReplicaId[] = [1, 2, 3];

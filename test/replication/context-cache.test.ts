@@ -11,6 +11,7 @@ import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
 import { MemoryStorage, PlainRows } from './memory-storage.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 const CONTEXTS = ['a', 'b', 'c', 'd', ...Array.from({ length: 36 }, (_, i) => `e${i}`)];
 
@@ -54,7 +55,7 @@ it('changes no answer and no row, whatever it evicts', async () => {
       }
       assert.deepEqual(storage.rows, plain.stored);
     }),
-    { numRuns: 60 },
+    { numRuns: 20 * ROUNDS },
   );
 });
 
@@ -87,7 +88,7 @@ it('pairs calls and replays keys as the rows say, across evictions, scans and ex
       }
       assert.deepEqual(storage.rows, plain.stored);
     }),
-    { numRuns: 60, seed: 1 },
+    { numRuns: 20 * ROUNDS, seed: 1 },
   );
 });
 

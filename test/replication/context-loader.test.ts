@@ -11,6 +11,7 @@ import { isFiltered } from '../../src/replication/key-filter.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { append, call, message, policy, put, result, user } from '../support/contexts-fixture.ts';
 import { MemoryStorage, PlainRows } from './memory-storage.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 const GROUP = groupOf('c');
 const DAY_MS = 24 * 3_600_000;
@@ -155,5 +156,5 @@ test('loads that race with writes and evictions change no answer and no row', as
     }
     assert.deepEqual(replica.storage.rows, plain.stored);
   });
-  await fc.assert(property, { numRuns: 100, seed: 1 });
+  await fc.assert(property, { numRuns: 30 * ROUNDS, seed: 1 });
 });

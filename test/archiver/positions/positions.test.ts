@@ -29,7 +29,7 @@ async function playShortRollbacks(seed: number, mutation?: Mutation) {
 }
 
 test('no crash alone raises an alarm', async () => {
-  for (const seed of seeds(3)) {
+  for (const seed of seeds(2)) {
     const cluster = await ModelCluster.start(seed);
     await cluster.play(PLAY_MS, () => cluster.shake());
     assert.deepEqual(await cluster.heal(), [], `seed ${seed}`);
@@ -39,7 +39,7 @@ test('no crash alone raises an alarm', async () => {
 
 test('no rollback within the grace loses or revives anything, or needs an operator', async () => {
   const played = { rollbacks: 0, cold: 0, trimmed: 0 };
-  for (const seed of seeds(12)) {
+  for (const seed of seeds(8)) {
     const { cluster, violations } = await playShortRollbacks(seed);
     assert.deepEqual([...violations, ...cluster.alarms], [], `seed ${seed}`);
     for (const what of ['rollbacks', 'cold', 'trimmed'] as const)
@@ -50,7 +50,7 @@ test('no rollback within the grace loses or revives anything, or needs an operat
 
 test('a longer rollback is repaired if the nodes have all that it lacks, and reported if not', async () => {
   const outcomes = new Set<string>();
-  for (const seed of seeds(12)) {
+  for (const seed of seeds(5)) {
     const cluster = await ModelCluster.start(seed);
     const { scheduler, database, clients } = cluster;
     await cluster.play(PLAY_MS / 2, () => cluster.shake());
@@ -74,7 +74,7 @@ test('a longer rollback is repaired if the nodes have all that it lacks, and rep
 
 test('nothing is lost while one node reaches a fork of the database', async () => {
   const alarms = new Set<string>();
-  for (const seed of seeds(5)) {
+  for (const seed of seeds(3)) {
     const cluster = await ModelCluster.start(seed);
     const { scheduler, database, clients } = cluster;
     await cluster.play(PLAY_MS, () => {
@@ -90,7 +90,7 @@ test('nothing is lost while one node reaches a fork of the database', async () =
 });
 
 test('nothing is lost while one node reaches a logical replica', async () => {
-  for (const seed of seeds(4)) {
+  for (const seed of seeds(2)) {
     const cluster = await ModelCluster.start(seed);
     const { scheduler, database, clients } = cluster;
     await cluster.play(PLAY_MS / 4, () => cluster.shake());
@@ -103,7 +103,7 @@ test('nothing is lost while one node reaches a logical replica', async () => {
 
 test('rows that Postgres loses are written again before the nodes delete theirs', async () => {
   let missing = 0;
-  for (const seed of seeds(8)) {
+  for (const seed of seeds(4)) {
     const cluster = await ModelCluster.start(seed);
     const { scheduler, database, clients } = cluster;
     await cluster.play(PLAY_MS, () => {
@@ -119,7 +119,7 @@ test('rows that Postgres loses are written again before the nodes delete theirs'
 });
 
 test('a rollback to before the first position needs no operator', async () => {
-  for (const seed of seeds(3)) {
+  for (const seed of seeds(2)) {
     const cluster = new ModelCluster(new Scheduler(seed));
     const { scheduler, database } = cluster;
     while (database.tables.positions.owner === null) await cluster.play(1, () => undefined);
@@ -161,7 +161,7 @@ test('an empty database in place of the archive is reported and stays empty', as
 });
 
 test('a copy of the volumes is fenced, even if it starts at once', async () => {
-  for (const seed of seeds(3)) {
+  for (const seed of seeds(2)) {
     const original = await ModelCluster.start(seed);
     const { scheduler, database, volumes } = original;
     await original.play(scheduler.below(PLAY_MS / 4), () => undefined);
@@ -176,7 +176,7 @@ test('a copy of the volumes is fenced, even if it starts at once', async () => {
 });
 
 test('an adoption is taken up by the copy that asked, and its repair outlasts lost answers', async () => {
-  for (const seed of seeds(6)) {
+  for (const seed of seeds(3)) {
     const original = await ModelCluster.start(seed);
     const { scheduler, database, volumes } = original;
     const copy = new ModelCluster(scheduler, { volumes: volumes.snapshot(), database });

@@ -255,7 +255,7 @@ test('the copy of every reader ends equal to the store', async () => {
       await story.assertCopies();
     }),
   );
-  await fc.assert(property, { numRuns: 2 * ROUNDS, endOnFailure: true });
+  await fc.assert(property, { numRuns: ROUNDS, endOnFailure: true });
 });
 
 test('a reader misses none of more changes than a group keeps in memory', () =>

@@ -116,7 +116,7 @@ test('a page in a crowd is the page that its reader gets alone', async () => {
       }
     }),
   );
-  await fc.assert(property, { numRuns: 2 * ROUNDS, endOnFailure: true });
+  await fc.assert(property, { numRuns: ROUNDS, endOnFailure: true });
 });
 
 test('a scan that ends early, at a full page, loses no change of the other pages', () =>

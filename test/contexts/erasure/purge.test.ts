@@ -5,6 +5,7 @@ import * as fc from 'fast-check';
 import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, type Command, type CommandOf } from '../../../src/contexts/index.ts';
 import { append, call, codeOf, compact, created, MemoryRows, message, policy, put, system, text, textOf, TOMBSTONE, tool, usage, user } from '../../support/contexts-fixture.ts';
 import { commands } from '../models/windows.ts';
+import { ROUNDS } from '../../support/seed.ts';
 
 const PURGE: Command = { type: 'purge', context: 'c' };
 const DONE: Command = { type: 'purge_done', context: 'c' };
@@ -126,7 +127,7 @@ describe('a purge', () => {
         }
         assert.deepEqual(replicas[0]?.stored, replicas[1]?.stored);
       }),
-      { numRuns: 60 },
+      { numRuns: 20 * ROUNDS },
     );
   });
 });

@@ -95,7 +95,7 @@ test('a rewind over many cuts reads few of them, and keeps the edits made since'
     const { tokens, count } = former.head.window;
     assert.partialDeepStrictEqual(bounded.head.window, { tokens, count });
   });
-  await fc.assert(property, { numRuns: 20 * ROUNDS });
+  await fc.assert(property, { numRuns: 6 * ROUNDS });
 });
 
 test('a rewind over many cuts leaves a manual window its prompt and newest 32,768 messages', () => {

@@ -23,7 +23,7 @@ import {
   user,
   type MemoryRows,
 } from '../../support/contexts-fixture.ts';
-import { SEED } from '../../support/seed.ts';
+import { ROUNDS, SEED } from '../../support/seed.ts';
 import { checkSums } from '../models/edits.ts';
 
 const BUDGET = 2000;
@@ -204,5 +204,5 @@ it('no generated window has a task without all later ones, under any policy and 
       if (change.pinsFirstMessages !== false) assert.ok(stored.includes(2), 'the rules stay');
     }
   });
-  await fc.assert(property, { numRuns: 60, seed: SEED, endOnFailure: true });
+  await fc.assert(property, { numRuns: 20 * ROUNDS, seed: SEED, endOnFailure: true });
 });

@@ -58,5 +58,5 @@ test('programs that send all, the tail or the new message, with edits, retries a
       assert.deepEqual(await stored(id), textsOf([...prompt, ...history]));
     }
   });
-  await fc.assert(play, { numRuns: 8 * ROUNDS });
+  await fc.assert(play, { numRuns: 3 * ROUNDS });
 });

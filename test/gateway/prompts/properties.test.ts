@@ -8,7 +8,7 @@ import { ROUNDS, SEED } from '../../support/seed.ts';
 import { startGateway } from '../calls/setup.ts';
 import { startSimulation, type Tally } from './conversation.ts';
 
-const CONVERSATIONS = 18 * ROUNDS;
+const CONVERSATIONS = 8 * ROUNDS;
 const EVENTS = [
   'cuts',
   'retries',

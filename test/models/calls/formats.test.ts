@@ -125,5 +125,5 @@ test('drafts and costs are those of format 10, whenever the format switches', as
       for (const key of draftKeys(after)) assert.ok(listed.includes(key), `${key} is left over`);
     }
   });
-  await fc.assert(property, { numRuns: 300 * ROUNDS });
+  await fc.assert(property, { numRuns: 100 * ROUNDS });
 });

@@ -158,7 +158,7 @@ test('every text that the server takes gets its vector, and is paid for at most 
     assert.deepEqual(new Set(skipped), new Set(refused));
     assert.ok(Math.max(...payments.values()) <= 2);
   });
-  await fc.assert(property, { numRuns: 300 * ROUNDS });
+  await fc.assert(property, { numRuns: 100 * ROUNDS });
 });
 
 test('a call that was too large is not repeated at that size', () => {

@@ -3,9 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runSeed } from './run.ts';
 import type { Slowness } from './slow-parts.ts';
+import { ROUNDS } from '../../support/seed.ts';
 
-function holds(slowness: Slowness, seeds = [1, 2, 3]): void {
-  for (const seed of seeds) assert.equal(runSeed({ seed, slowness }).violation, null, `${seed}`);
+function holds(slowness: Slowness): void {
+  for (let seed = 1; seed <= ROUNDS; seed++)
+    assert.equal(runSeed({ seed, slowness }).violation, null, `${seed}`);
 }
 
 test('equally slow disks make no node lag, and elect a leader after a crash', () => {

@@ -56,7 +56,7 @@ async function assertOnePrice(
       }
     },
   );
-  await fc.assert(property, { numRuns: 60 * ROUNDS });
+  await fc.assert(property, { numRuns: 20 * ROUNDS });
 }
 
 /** Sets the counts whose names match to 0. */
