@@ -4,13 +4,16 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { execute, ROOT } from '../support/programs.ts';
+import { commandOf, execute, ROOT } from '../support/programs.ts';
 import { directory, save } from './files-fixtures.ts';
 
-const MB = Number(process.env['FILE_MB'] ?? 120);
-const HEAP = `--max-old-space-size=${MB < 1000 ? 64 : 128}`;
+const MB = Number(process.env['FILE_MB'] ?? 60);
+const heapOf = (mib: number) => `--max-old-space-size=${MB < 1000 ? mib : 128}`;
+const HEAP = heapOf(64);
 const TEXT = 'Where is my café order? '.repeat(39);
 const RECORD = JSON.stringify({ id: 1234567, role: 'user', content: TEXT });
+/** Fills a file sooner. */
+const LONG_RECORD = RECORD.replace(TEXT, TEXT.repeat(50));
 const COUNT = `import { openBytes, sourcesIn } from './cli/src/files/index.ts';
   const [source] = await sourcesIn(await openBytes(process.argv[1]));
   let count = 0;
@@ -30,17 +33,21 @@ for (const [shape, [start, item, end]] of Object.entries(SHAPES)) {
     const block = Buffer.from(item.repeat(1000));
     for (let i = 0; i < MB; i++) appendFileSync(path, block);
     appendFileSync(path, end);
-    const out = execFileSync(process.execPath, [HEAP, '-e', COUNT, path], { cwd: ROOT }).toString();
+    const out = execFileSync(process.execPath, [heapOf(32), '-e', COUNT, path], {
+      cwd: ROOT,
+    }).toString();
     const { count, mib } = JSON.parse(out) as { count: number; mib: number };
     assert.equal(count, MB * 1000 + 1);
     assert.ok(mib < 400, `${mib} MiB`);
   });
 }
 
-test(`${MB} MB of interleaved rows in one JSON value are imported`, async () => {
+test('interleaved rows in one JSON value are imported', async () => {
+  // Each turn has 10 MB. All exceed the heap, and the 64 MiB after which an import uses a file.
+  const turns = Math.max(8, MB / 10);
   const file = save('{"messages":[');
   const content = 'word '.repeat(400);
-  for (let turn = 0; turn < MB / 10; turn++) {
+  for (let turn = 0; turn < turns; turn++) {
     const rows = Array.from({ length: 5000 }, (_, chatId) =>
       JSON.stringify({ id: turn, chatId, role: 'user', content }),
     );
@@ -50,7 +57,7 @@ test(`${MB} MB of interleaved rows in one JSON value are imported`, async () => 
   const place = { cwd: directory, env: { NODE_OPTIONS: HEAP } };
   const { code, out, err } = await execute('cli/fastpaca.js', ['import', '--dry-run', file], place);
   assert.equal(code, 0, err);
-  assert.match(out.slice(-200), new RegExp(`5,000 conversations with ${MB / 2},000 messages`));
+  assert.match(out.slice(-200), new RegExp(`5,000 conversations with ${5 * turns},000 messages`));
 });
 
 /** A gzip file with `start`, `mib` MiB of `filling`, and `end`. */
@@ -60,18 +67,18 @@ function packed(start: string, filling: string, mib: number, end = ''): Buffer {
 }
 
 function dryRun(input: Buffer, settings: NodeJS.ProcessEnv) {
-  const args = ['cli/fastpaca.js', 'import', '--dry-run', '-'];
+  const [command, ...args] = [...commandOf('cli/fastpaca.js'), 'import', '--dry-run', '-'];
   const env = { ...process.env, ...settings };
-  return spawnSync(process.execPath, args, { cwd: ROOT, env, input, encoding: 'utf8' });
+  return spawnSync(command, args, { cwd: ROOT, env, input, encoding: 'utf8' });
 }
 
 test('a record above 256 MiB is refused with its line, before it is parsed', () => {
   for (const [start, filling] of [
     ['\n{"content":"[', 'x'],
-    ['\n{"chat":{"messages":[', `${RECORD},`],
-    ['id,messages\n1,"[', `${RECORD.replaceAll('"', '""')},`],
+    ['\n{"chat":{"messages":[', `${LONG_RECORD},`],
+    ['id,messages\n1,"[', `${LONG_RECORD.replaceAll('"', '""')},`],
   ] as const) {
-    const { status, stderr } = dryRun(packed(start, filling, 260), { NODE_OPTIONS: HEAP });
+    const { status, stderr } = dryRun(packed(start, filling, 257), { NODE_OPTIONS: HEAP });
     assert.match(stderr, /^.*line 2: a record is larger than 256 MiB.*\n$/);
     assert.equal(status, 1);
   }
@@ -82,7 +89,7 @@ test('a message must fit a request, and a record with several need not', () => {
   const message = packed('\n{"role":"user","content":[', part, 49, '"."]}');
   assert.match(dryRun(message, {}).stderr, /line 2: a message has more than 48 MiB/);
   assert.equal(dryRun(message, { FASTPACA_MAX_BODY_BYTES: String(64 * 2 ** 20) }).status, 0);
-  const record = packed('[{"messages":[', `${RECORD},`, 54, `${RECORD}]}]`);
+  const record = packed('[{"messages":[', `${LONG_RECORD},`, 49, `${RECORD}]}]`);
   assert.match(dryRun(record, {}).stdout, /Would import 1 conversation/);
 });
 
