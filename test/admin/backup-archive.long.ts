@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { text as textOf } from 'node:stream/consumers';
 import { before, test, type TestContext } from 'node:test';
@@ -17,7 +17,7 @@ import { answersAbout, createKinds } from '../service/conversation-kinds.ts';
 import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { queryOnce } from '../support/postgres/postgres.ts';
 import { call, until, type NodeProcess } from '../support/processes.ts';
-import { execute, ROOT } from '../support/programs.ts';
+import { execute, ROOT, SERVER, SERVER_FLAGS } from '../support/programs.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { textsOf, Writers } from '../support/retrying.ts';
 
@@ -97,16 +97,16 @@ async function assertRestored(node: NodeProcess): Promise<void> {
 }
 
 async function assertArchiveFilled(node: NodeProcess, url: string): Promise<void> {
+  const hits = async (words: string) => (await call(`${node.url}/v1/search?q=${words}`)).text;
+  await trimmed(node, 'long', 2400);
+  await until('the index', async () => (await hits('late+edit+heron+2')).includes(edited));
   const former = await tables(postgres.url);
   assert.ok(former.every((rows) => Array.isArray(rows) && rows.length > 0));
   const isEqual = async () => isDeepStrictEqual(await tables(url).catch(() => null), former);
   await until('the archive to be filled', isEqual).catch(async () =>
     assert.deepEqual(await tables(url), former),
   );
-  await trimmed(node, 'long', 2400);
   await assertRestored(node);
-  const hits = async (words: string) => (await call(`${node.url}/v1/search?q=${words}`)).text;
-  await until('the index', async () => (await hits('late+edit+heron+2')).includes(edited));
   assert.doesNotMatch(await hits('afterwards'), /late-edit/);
 }
 
@@ -126,8 +126,7 @@ before(async () => {
   await send('PUT', 'long/messages/7', { message: said('edited before the backup') });
   await send('DELETE', 'long/messages/8');
   await send('DELETE', 'long/messages/9?erase=true');
-  for (const group of [EDITED, ERASED])
-    await talk(idIn(group, 'ballast'), 40, ' ballast'.repeat(50_000));
+  for (const group of [EDITED, ERASED]) await talk(idIn(group, 'ballast'), 32, ' '.repeat(250_000));
   const short = [edited, erased, purged, steady];
   for (const id of short) await talk(id, 30);
   for (const id of BUSY) await send('PUT', id, SHORT);
@@ -138,7 +137,7 @@ before(async () => {
 });
 
 test('a backup has each context as of one moment, while archived messages are edited, erased and purged', async (t) => {
-  const writers = new Writers([source.url], BUSY, 5);
+  const writers = new Writers([source.url], BUSY, 20);
   t.after(() => writers.stop());
   for (const id of BUSY) await trimmed(source, id, 10);
   acknowledged = structuredClone(writers.acked);
@@ -221,7 +220,7 @@ test('a trial reads every message back, whatever the settings name, and leaves n
 async function interruptTrial(t: TestContext, signal: NodeJS.Signals, idleRemovals: number) {
   const TMPDIR = await mkdtemp(join(cluster.dir, 'interrupted-'));
   const preload = ['--import', join(import.meta.dirname, 'held-trial.ts')];
-  const args = [...preload, join(ROOT, 'src/main.ts'), '--restore', folder, '--trial'];
+  const args = [...SERVER_FLAGS, ...preload, SERVER, '--restore', folder, '--trial'];
   const env = { TMPDIR, IDLE_REMOVALS: String(idleRemovals) };
   const child = spawn(process.execPath, args, { env });
   t.after(() => child.kill('SIGKILL'));
@@ -356,14 +355,10 @@ test('a backup names a conversation of which the archive has lost an edit', asyn
   await swap();
   t.after(swap);
   const options = { urls: [source.url], apiKey: '', folder: join(cluster.dir, 'rolled-back') };
-  const fails = async () => {
-    const { lost } = await backup(options);
-    await rm(options.folder, { recursive: true });
-    if (lost === undefined) return false;
-    assert.deepEqual(lost, [{ tenant: '', id: 'long', lacks: 'messages' }]);
-    return true;
-  };
-  await until('the edit to be trimmed, and missed', fails, 2 * RESTORED_MS);
+  const group = `${source.url}/v1/cluster/groups/${groupOf('long')}/backup`;
+  const isMissed = async () => (await (await fetch(group)).text()).includes('"lacks"');
+  await until('the edit to be trimmed, and missed', isMissed, 2 * RESTORED_MS);
+  assert.deepEqual((await backup(options)).lost, [{ tenant: '', id: 'long', lacks: 'messages' }]);
 });
 
 test('a backup exits with an error if the archive lacks a message, unless it leaves the archive out', async () => {
