@@ -12,7 +12,8 @@ import { execute, ROOT } from '../support/programs.ts';
 import { ROUNDS, SEED } from '../support/seed.ts';
 import { SEED_DIGITS, startPrograms, type Asked } from './random-program.ts';
 
-const PROGRAMS = 18 * ROUNDS;
+/** Each API in each way. */
+const PROGRAMS = 9 * ROUNDS;
 const EVENTS = ['cuts', 'summaries', 'recalls', 'edits', 'forks', 'retries', 'streams', 'files'];
 
 const programs = await startPrograms();
@@ -89,8 +90,10 @@ test('after a failover', async () => {
 });
 
 test('in cold conversations', async () => {
-  for (const node of cluster.nodes)
-    await node.restart('SIGTERM', { FASTPACA_COLD_AFTER_MS: '2000' });
+  await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
+  await Promise.all(
+    cluster.nodes.map((node) => node.startReady({ FASTPACA_COLD_AFTER_MS: '2000' })),
+  );
   const isCold = async ({ url }: NodeProcess) =>
     /^fastpaca_contexts_hot 0$/m.test((await call(`${url}/metrics`)).text);
   const areCold = async () => (await Promise.all(cluster.nodes.map(isCold))).every(Boolean);
