@@ -75,22 +75,32 @@ async function read(url: string, given: Record<string, string>): Promise<string>
   return text;
 }
 
-export async function readingRoutes({ node }: Site): Promise<string[]> {
+/** The routes that read, at a time when no story writes. */
+export interface Routes {
+  readonly paths: readonly string[];
+  /** By headers and URL. Routes about the whole node are the same for all stories. */
+  readonly answers: Map<string, Promise<string>>;
+}
+
+export async function readingRoutes({ node }: Site): Promise<Routes> {
   const { paths } = JSON.parse((await patientCall(`${node.url}/openapi.json`)).text);
-  return Object.keys(paths).filter((path) => 'get' in paths[path]);
+  return { paths: Object.keys(paths).filter((path) => 'get' in paths[path]), answers: new Map() };
 }
 
 export async function routesWith(
   { node }: Site,
-  routes: string[],
+  { paths, answers }: Routes,
   sought: Sought,
 ): Promise<string[]> {
+  const { contexts, headers } = sought;
   const urls = new Set(
-    routes.flatMap((path) => [...sought.contexts.keys()].flatMap((id) => urlsOf(path, sought, id))),
+    paths.flatMap((path) => [...contexts.keys()].flatMap((id) => urlsOf(path, sought, id))),
   );
   const found: string[] = [];
   for (const url of urls) {
-    if ((await read(node.url + url, sought.headers)).includes(sought.word)) found.push(url);
+    const key = JSON.stringify([headers, url]);
+    const text = await answers.getOrInsertComputed(key, () => read(node.url + url, headers));
+    if (text.includes(sought.word)) found.push(url);
   }
   const recall = toolCall('recall', { q: 'card' });
   const { text } = await postMcp(`${node.url}/mcp?prefix=${sought.app}-`, recall, sought.headers);

@@ -1,7 +1,8 @@
 /** Plays many stories side by side on one node, deletes each story's word, and looks for it. */
 import assert from 'node:assert/strict';
 import { Dice } from '../../providers/simulation/dice.ts';
-import { placesWith, readingRoutes, readStorage, routesWith, type Sought } from './places.ts';
+import { placesWith, readingRoutes, readStorage, routesWith } from './places.ts';
+import type { Routes, Sought } from './places.ts';
 import { startSite, type Site } from './site.ts';
 import { entryOf, Story, type Plan } from './story.ts';
 import { WAYS, type Way, type WayName } from './ways.ts';
@@ -30,7 +31,7 @@ interface Played {
 
 interface Searched {
   readonly storage: ReadonlyMap<string, Buffer>;
-  readonly routes: string[];
+  readonly routes: Routes;
 }
 
 function planOf(seed: number): Plan & { name: WayName } {
@@ -153,8 +154,7 @@ async function playOn(site: Site, plans: readonly ReturnType<typeof planOf>[]): 
   await site.fastpaca('backup', BACKUP);
   await inAll(goOnAfterBackup);
   await site.allCold();
-  const routes = await readingRoutes(site);
-  const before = { routes, storage: await readStorage(site) };
+  const before = { routes: await readingRoutes(site), storage: await readStorage(site) };
   await inAll(async (played) => {
     for (const event of new Set(await look(played, before))) {
       result.tally[event] = (result.tally[event] ?? 0) + 1;
@@ -162,7 +162,7 @@ async function playOn(site: Site, plans: readonly ReturnType<typeof planOf>[]): 
   });
   await inAll(deleteWord);
   await inAll(purgeForks);
-  const after = { routes, storage: await readStorage(site) };
+  const after = { routes: await readingRoutes(site), storage: await readStorage(site) };
   await inAll((played) => check(played, after));
   return result;
 }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { encodeMessage, json, say, send, serveModel } from '../../support/model/index.ts';
 import type { Seen } from '../../support/model/index.ts';
 import { PostgresServer } from '../../support/postgres/postgres.ts';
@@ -10,6 +11,7 @@ import { execute } from '../../support/programs.ts';
 
 export const GREETING = 'Hello! How can I help you with your order today?';
 const PLANTED_WORDS = /kestrel\d+x/g;
+const POLL_MS = 500;
 const FILLER = 'The order was sent to a store near your old house last week. '.repeat(4);
 
 export interface Prompt {
@@ -76,6 +78,8 @@ export async function startSite(apps: object, main?: string) {
   node.start({ FASTPACA_APPS_FILE: appsFile }, main);
   const program = join(main ?? 'src/main.ts', '../../cli/fastpaca.js');
 
+  let lastPoll: Promise<unknown> = Promise.resolve();
+
   return {
     node,
     postgres,
@@ -84,6 +88,12 @@ export async function startSite(apps: object, main?: string) {
       const env = { FASTPACA_URL: node.url, HOME: cluster.dir };
       const { code, out, err } = await execute(program, args, { cwd: cluster.dir, env });
       assert.equal(code, 0, `fastpaca ${args.join(' ')}: ${out}${err}`);
+    },
+    /** An erasure's poll reads all groups. Unless the stories take turns, their polls starve the erasures. */
+    poll(isDone: () => Promise<boolean>): Promise<boolean> {
+      const answer = lastPoll.then(isDone);
+      lastPoll = answer.then((done) => done || sleep(POLL_MS), Boolean);
+      return answer;
     },
     async allCold(): Promise<void> {
       const metrics = async () => (await call(`${node.url}/metrics`)).text;

@@ -97,7 +97,8 @@ export class Story {
 
   /** Repeats a DELETE until it is complete. */
   async erase(path: string): Promise<void> {
-    await until(path, async () => (await this.rest('DELETE', path)).isDone, 180_000);
+    const isDone = async () => (await this.rest('DELETE', path)).isDone;
+    if (!(await isDone())) await until(path, () => this.site.poll(isDone), 180_000);
   }
 
   async log(id = this.ada.context, query = '', headers = this.headers): Promise<Stored[]> {
