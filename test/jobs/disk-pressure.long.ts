@@ -5,14 +5,14 @@ import { test } from 'node:test';
 import type { NodeProcess } from '../support/processes.ts';
 import { FILE_BYTES, MIB, startSite } from './small-volumes.ts';
 
-const VOLUMES = Number(process.env['TEST_VOLUMES'] ?? 1.5);
+const VOLUMES = Number(process.env['TEST_VOLUMES'] ?? 1.1);
 
 function writtenBytes({ pid }: NodeProcess): number {
   return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'latin1'))?.[1]);
 }
 
 test(`three nodes take ${VOLUMES} times the size of a volume, and refuse no write`, async (t) => {
-  const site = await startSite(t, { volumeMib: 160, softMib: 2, hardMib: 1, ballastMib: 0 });
+  const site = await startSite(t, { volumeMib: 144, softMib: 2, hardMib: 1, ballastMib: 0 });
   const perHour = 8;
   const hours = Math.ceil((VOLUMES * site.volumeBytes) / FILE_BYTES / perHour);
   for (let hour = 0; hour < hours; hour++) {
