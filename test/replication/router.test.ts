@@ -1,6 +1,6 @@
 /** Retries and outcomes of a write, on a node that reaches the leader through a scripted network. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { RaftHost } from '../../raft/host.ts';
 import { COMMAND_FORMAT, encodeCommand, stampOf } from '../../src/contexts/index.ts';
@@ -14,6 +14,10 @@ const APPLIED: Outcome = { status: 'applied', reply: 'stored' };
 const UNKNOWN = { code: 'timeout', fields: { outcome: 'unknown' } };
 const REDIRECT: Outcome = { status: 'not_applied', reason: 'not_leader', leaderNode: 'c' };
 const replicas = ['b', 'c'].map((node, i) => ({ id: i + 1, node, phase: 'settled' }));
+
+// The router's timers do not keep a process alive.
+const keepAlive = setInterval(() => undefined, 1000);
+after(() => clearInterval(keepAlive));
 
 /** Proposes one command, whose attempts end as given. */
 function propose(attempts: readonly Attempt[], timeoutMs = 60_000) {
@@ -33,10 +37,7 @@ function propose(attempts: readonly Attempt[], timeoutMs = 60_000) {
     placement: () => ({ formats: { command: 1 }, groups: [{ replicas }] }),
     now: () => 0,
   });
-  // The router's timers do not keep a process alive.
-  const keepAlive = setInterval(() => undefined, 1000);
-  const reply = router.propose(0, Uint8Array.of(1), 'normal');
-  return { router, asked, reply: reply.finally(() => clearInterval(keepAlive)) };
+  return { router, asked, reply: router.propose(0, Uint8Array.of(1), 'normal') };
 }
 
 test('a write that cannot commit is sent again', async () => {
