@@ -1,24 +1,23 @@
 /**
  * Conversations on a real cluster with an archive while its nodes are killed, under all operations that change them: a list of
  * messages, every node, Postgres, and clients that apply the frames of a stream hold the same messages.
- *
- *   FASTPACA_EDITS_SECONDS=600 node --test test/contexts/edits.long.ts
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { PROVIDERS } from '../../src/providers/provider-formats.ts';
-import { seeded } from '../property/texts.ts';
+import { seeded, type Pick } from '../property/texts.ts';
 import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
-import { SEED } from '../support/seed.ts';
+import { ROUNDS, SEED } from '../support/seed.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
 import { type Answer, until } from '../support/processes.ts';
 import { RetryingClient } from '../support/retrying.ts';
 import { StreamClient, streamUrl, type StreamFrame } from '../support/stream-client.ts';
 
-const CONTEXTS = 12;
-const SECONDS = Number(process.env['FASTPACA_EDITS_SECONDS'] ?? 25);
-const KILL_EVERY_MS = 6000;
+const CONTEXTS = 6;
+const KILLS = 3 * ROUNDS;
+/** Each editor makes so many changes around each kill, and again around each restart. */
+const CHANGES = 25;
 /** A change is found on every node, in the streams and in Postgres within this time. */
 const SETTLE_MS = 60_000;
 
@@ -29,6 +28,15 @@ interface Message {
 
 /** Parts of each current message by seq, as JSON. */
 type Log = Map<number, string>;
+
+/** The replacement of a client's compaction. */
+interface Summary {
+  /** It stands for the messages up to here. An edit or a removal of one of them ends it. */
+  readonly toSeq: number;
+  /** It may quote the messages up to here. An erasure of one of them ends it. */
+  readonly seenSeq: number;
+  isEnded: boolean;
+}
 
 const contentOf = ({ parts }: Message): string => JSON.stringify(parts);
 
@@ -42,8 +50,8 @@ const WEIGHTS = { append: 35, replace: 10, remove: 7, erase: 3, rewind: 8, rewin
 type Operation = keyof typeof WEIGHTS;
 const OPERATIONS = (Object.keys(WEIGHTS) as Operation[]).flatMap((operation) => Array.from({ length: WEIGHTS[operation] }, () => operation));
 
-const pick = seeded(SEED);
-const done = new Map<Operation, number>();
+const done = new Map<string, number>();
+const count = (event: string): unknown => done.set(event, (done.get(event) ?? 0) + 1);
 const followers: Follower[] = [];
 
 /** One writer of one context: each change is sent until it is answered, guarded by the version that it expects. */
@@ -58,9 +66,15 @@ class Editor {
   private next = 0;
   /** Seq of the message that upserts replace. */
   private named = 0;
+  private readonly pick: Pick;
+  /** That of the window. */
+  private summary: Summary | null = null;
+  /** That of the window before each message came. Rewinds and forks return to it. */
+  private readonly summaryBefore = new Map<number, Summary | null>();
 
-  constructor(id: string, first: number) {
+  constructor(id: string, first: number, pick: Pick) {
     this.id = id;
+    this.pick = pick;
     this.first = first;
     this.client = new RetryingClient(cluster.nodes.map(({ url }) => url), first);
     this.follower = new Follower(id, first + 1);
@@ -72,10 +86,11 @@ class Editor {
 
   /** Makes one change; returns the editor of the copy after a fork. */
   async change(): Promise<Editor> {
+    const { pick } = this;
     const seqs = [...this.log.keys()];
     const any = seqs[pick(seqs.length)] ?? 0;
     const operation = any === 0 ? 'append' : (OPERATIONS[pick(OPERATIONS.length)] ?? 'append');
-    done.set(operation, (done.get(operation) ?? 0) + 1);
+    count(operation);
     const message = this.message();
     switch (operation) {
       case 'append':
@@ -83,29 +98,32 @@ class Editor {
         this.add(message);
         break;
       case 'replace':
-        await this.send(`/messages/${any}`, 'PUT', { message }, 1);
+        await this.send(`/messages/${any}`, 'PUT', { message }, 1 + this.withdrawals('toSeq', any));
         this.log.set(any, contentOf(message));
         break;
       case 'remove':
       case 'erase':
-        await this.send(`/messages/${any}?erase=${operation === 'erase'}&`, 'DELETE', undefined, 1);
+        await this.send(`/messages/${any}?erase=${operation === 'erase'}&`, 'DELETE', undefined, 1 + this.withdrawals(operation === 'erase' ? 'seenSeq' : 'toSeq', any));
         this.log.delete(any);
         break;
       case 'rewind':
       case 'rewindAndErase': {
         const to = seqs[Math.max(0, seqs.length - 1 - pick(4))] ?? 0;
-        await this.send(`/rewind?erase=${operation === 'rewindAndErase'}`, 'POST', { to_seq: to, messages: [message] }, 2);
+        this.summary = this.summaryAt(to);
+        const withdrawals = operation === 'rewindAndErase' ? this.withdrawals('seenSeq', to + 1) : 0;
+        await this.send(`/rewind?erase=${operation === 'rewindAndErase'}`, 'POST', { to_seq: to, messages: [message] }, 2 + withdrawals);
         for (const seq of seqs) if (seq > to) this.log.delete(seq);
         this.add(message);
         break;
       }
       case 'upsert':
-        await this.send('/messages', 'POST', { messages: [{ ...message, id: 'named' }], upsert: true }, 1);
+        await this.send('/messages', 'POST', { messages: [{ ...message, id: 'named' }], upsert: true }, 1 + (this.log.has(this.named) ? this.withdrawals('toSeq', this.named) : 0));
         if (this.log.has(this.named)) this.log.set(this.named, contentOf(message));
         else this.named = this.add(message);
         break;
       case 'compact':
         await this.send('/compact', 'POST', { replacement: [message], keep_from_seq: seqs.at(-2) ?? any }, 1);
+        await this.noteSummary();
         break;
       case 'settings':
         assert.equal((await this.client.send(this.path(), 'PUT', { token_budget: 200 + 100 * (this.next % 9) })).status, 200);
@@ -123,6 +141,7 @@ class Editor {
         this.accepted(await this.client.send(this.path('?purge=true&keep_id=true'), 'DELETE'));
         this.version++;
         this.log.clear();
+        this.summary = null;
         break;
       case 'fork':
         return await this.fork(any);
@@ -162,7 +181,7 @@ class Editor {
   }
 
   private async fork(atSeq: number): Promise<Editor> {
-    const copy = new Editor(`${this.id}+`, this.first);
+    const copy = new Editor(`${this.id}+`, this.first, this.pick);
     const { json } = this.accepted(await this.client.send(this.path('/fork'), 'POST', { id: copy.id, at_seq: atSeq }));
     const kept = [...this.log].filter(([seq]) => seq <= atSeq);
     copy.log = new Map(kept.map(([, content], i) => [i + 1, content]));
@@ -170,7 +189,33 @@ class Editor {
     copy.lastSeq = copy.log.size;
     copy.named = kept.findIndex(([seq]) => seq === this.named) + 1;
     assert.equal(json['last_seq'], copy.lastSeq);
+    if (this.summaryAt(atSeq) !== null) await copy.noteSummary();
+    for (const seq of copy.log.keys()) copy.summaryBefore.set(seq, seq > (copy.summary?.toSeq ?? 0) ? copy.summary : null);
     return copy;
+  }
+
+  /** The node tells where the newest compaction ends: it keeps calls with their results. */
+  private async noteSummary(): Promise<void> {
+    const { json } = this.accepted(await this.client.send(this.path('/compactions?limit=1000')));
+    const newest = (json['compactions'] as { rule: string; to_seq: number }[]).findLast(({ rule }) => rule === 'compact') ?? assert.fail(this.id);
+    this.summary = { toSeq: newest.to_seq, seenSeq: this.lastSeq, isEnded: false };
+  }
+
+  /** That of the window without the messages after `seq`. */
+  private summaryAt(seq: number): Summary | null {
+    const next = this.log.keys().find((later) => later > seq);
+    const summary = next === undefined ? this.summary : this.summaryBefore.get(next);
+    return summary?.isEnded === false ? summary : null;
+  }
+
+  /** Ends the summaries that reach `seq`. That of the window is withdrawn, which takes a version. */
+  private withdrawals(reach: 'toSeq' | 'seenSeq', seq: number): number {
+    for (const summary of [this.summary, ...this.summaryBefore.values()]) if (summary !== null && seq <= summary[reach]) summary.isEnded = true;
+    if (this.summary === null) return 0;
+    const { isEnded } = this.summary;
+    count(isEnded ? `withdrawal by ${reach}` : 'summary that stays');
+    if (isEnded) this.summary = null;
+    return isEnded ? 1 : 0;
   }
 
   /** Calls, their results and plain texts, each with a text of its own. */
@@ -183,6 +228,7 @@ class Editor {
 
   private add(message: Message): number {
     this.log.set(++this.lastSeq, contentOf(message));
+    this.summaryBefore.set(this.lastSeq, this.summary);
     return this.lastSeq;
   }
 
@@ -202,11 +248,7 @@ class Editor {
     const isLost = answer.json['error'] === 'conflict';
     assert.ok(answer.status < 300 || isLost, `${method} ${this.id}${path}: ${answer.text}`);
     const version = Number(answer.json[isLost ? 'found' : 'version']);
-    // An edit, a removal or an erasure may withdraw a compaction, which takes a version.
-    const replaces = 'upsert' in (body ?? {}) && this.log.has(this.named);
-    const mayWithdraw = path.startsWith('/messages/') || path.includes('erase=true') || replaces;
-    const isWithdrawal = mayWithdraw && version === this.version + versions + 1;
-    if (!isWithdrawal) assert.equal(version, this.version + versions, `${method} ${this.id}${path}: ${answer.text}`);
+    assert.equal(version, this.version + versions, `${method} ${this.id}${path}: ${answer.text}`);
     this.version = version;
   }
 }
@@ -249,7 +291,7 @@ class Follower {
       for (let at = 0; !this.stopped && (stream.closed === null || at < stream.frames.length); ) {
         const frame = stream.frames[at];
         if (frame === undefined) {
-          await delay(5);
+          await delay(25);
           continue;
         }
         at++;
@@ -272,38 +314,32 @@ class Follower {
 }
 
 test('all changes reach every node, every stream and Postgres, while nodes are killed', async (t) => {
-  let end = performance.now() + SECONDS * 1000;
   t.after(() => Promise.all(followers.map((follower) => follower.stop())));
-  const killing = (async () => {
-    for (let i = 0; performance.now() + KILL_EVERY_MS < end; i++) {
-      await delay(KILL_EVERY_MS / 2);
-      const node = cluster.node(i % 3);
-      await node.kill('SIGKILL');
-      await delay(KILL_EVERY_MS / 2);
-      await node.startReady();
-    }
-  })();
-  let forks = 0;
-  await Promise.all([killing, ...Array.from({ length: CONTEXTS }, async (_, i) => {
-    let editor = new Editor(`edited-${i}`, i);
-    await editor.create();
-    const left: Promise<void>[] = [];
-    while (performance.now() < end) {
-      const next = await editor.change().catch((error: unknown) => {
-        // The others end too.
-        end = 0;
-        throw error;
-      });
-      if (next !== editor) left.push(editor.verify());
-      // Reported below, once the nodes are up.
-      left.at(-1)?.catch(() => undefined);
-      editor = next;
-    }
-    await killing;
-    await Promise.all([...left, editor.verify()]);
-    forks += left.length;
-  })]);
-  const operations = [...done.values()].reduce((sum, count) => sum + count, 0);
-  t.diagnostic(`${operations} operations on ${CONTEXTS + forks} contexts: ${[...done].map(([operation, count]) => `${operation} ${count}`).join(', ')}`);
-  assert.ok(operations > 200, `only ${operations} operations`);
+  // Each editor has its own dice and a fixed number of changes, so the seed fixes all histories.
+  const editors = Array.from({ length: CONTEXTS }, (_, i) => new Editor(`edited-${i}`, i, seeded(SEED * CONTEXTS + i)));
+  const forked: Editor[] = [];
+  for (const editor of editors) await editor.create();
+  /** `fault` comes amid the changes. */
+  const editAround = (fault: () => Promise<unknown>): Promise<unknown> => {
+    const isDue = Promise.withResolvers<void>();
+    return Promise.all([isDue.promise.then(fault), ...editors.map(async (editor, i) => {
+      for (let change = 0; change < CHANGES; change++) {
+        if (change === 5) isDue.resolve();
+        const next = await editor.change();
+        if (next !== editor) forked.push(editor);
+        editors[i] = editor = next;
+      }
+    })]);
+  };
+  for (let kill = 0; kill < KILLS; kill++) {
+    const node = cluster.node(kill % 3);
+    await editAround(() => node.kill('SIGKILL'));
+    node.start();
+    await until('the node to listen', async () => (await node.readiness()).status !== 0);
+    await editAround(() => node.ready());
+  }
+  await Promise.all([...forked, ...editors].map((editor) => editor.verify()));
+  t.diagnostic([...done].map(([event, times]) => `${event} ${times}`).join(', '));
+  const events = [...Object.keys(WEIGHTS), 'withdrawal by toSeq', 'withdrawal by seenSeq', 'summary that stays'];
+  assert.deepEqual(events.filter((event) => !done.has(event)), []);
 });
