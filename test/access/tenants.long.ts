@@ -4,11 +4,11 @@ import { readFile, rename } from 'node:fs/promises';
 import { after, test } from 'node:test';
 import { call, until } from '../support/processes.ts';
 import { refusal, StreamClient, streamUrl } from '../support/stream-client.ts';
-import { SEED } from '../support/seed.ts';
+import { ROUNDS, SEED } from '../support/seed.ts';
 import { openDatabase } from '../support/postgres/postgres.ts';
 import { fill } from './calls.ts';
 import { INTRUDERS, probeIsolation, VICTIMS } from './isolation.ts';
-import { bearer, GuardedCluster, keyOf, OPERATOR, said, type Ask } from './setup.ts';
+import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET, type Ask } from './setup.ts';
 
 const NODES = [0, 1, 2, 3];
 const rights = ['read', 'write', 'admin'];
@@ -37,6 +37,8 @@ const cluster = await GuardedCluster.start(
   {
     env: {
       FASTPACA_AUDIT: 'file',
+      FASTPACA_JWT_SECRET: SECRET,
+      FASTPACA_JWT_AUDIENCE: '*',
       FASTPACA_TENANT_LIMITS:
         'share=100,paced.share=80,paced.streams=4,few.contexts=3,slow.requests=2,small.bytes=200,quiet.streams=1',
       FASTPACA_ARCHIVER_ENABLED: 'true',
@@ -176,8 +178,13 @@ test('one user is erased on all nodes and in the archive, within the scope of th
     assert.equal((await erase(query)).status, 400, query);
   }
   assert.equal((await erase('?purge=true&prefix=out')).status, 403);
-  const long = `?purge=true&prefix=app&metadata.user=${'u'.repeat(300)}`;
-  assert.equal((await erase(long)).status, 204);
+  // No filter of a listing sees so long a value. An erasure compares all of it.
+  const long = 'u'.repeat(300);
+  await add(users, 'app/long', long, 'Hello');
+  await add(users, 'app/longer', `${long}u`, 'Hello');
+  const byLong = `?purge=true&prefix=app&metadata.user=${long}`;
+  assert.deepEqual((await erase(byLong)).json, { status: 'purging', purged: 1, contexts: 0 });
+  await until('the erasure by a long value', async () => (await erase(byLong)).status === 204);
   const query = '?metadata.user=u-17&purge=true';
   const first = await erase(query);
   assert.deepEqual(
@@ -189,7 +196,7 @@ test('one user is erased on all nodes and in the archive, within the scope of th
     const path = `/contexts/${encodeURIComponent(id)}?purge=true`;
     assert.equal((await users('DELETE', path)).status, 204, id);
   }
-  assert.deepEqual(await listed(users), ['app/theirs', 'outside']);
+  assert.deepEqual(await listed(users), ['app/longer', 'app/theirs', 'outside']);
   assert.deepEqual([await rows('vanishing'), await rows('staying')], [0, 3]);
   const line = /"eraseContexts".*"metadata.user":"u-17".*"purged":12/;
   const audit = `${cluster.processes.node(0).dir}/audit.jsonl`;
@@ -287,7 +294,12 @@ test('the audit trail has changes, exports, cluster commands and refusals, and f
     return (await read()) !== '';
   });
   const ask = as('a', 3);
-  const token = await cluster.token(keyOf('a'), { contexts: ['x'], subject: 'ada\\n"' }, 3);
+  const token = await cluster.token(keyOf('a'), { contexts: ['x'], subject: 'ada' }, 3);
+  // Only a JWT can bring a line break into the trail.
+  const sub = 'ada\n"';
+  const refused = await as('a')('POST', '/tokens', { contexts: ['x'], subject: sub });
+  assert.deepEqual([refused.status, refused.json['path']], [400, 'subject']);
+  const foreign = await jwt({ sub, tenant: 'a', scope: 'read' });
   await ask('POST', '/contexts/x/messages', { message: said('private'), create: true });
   await ask('GET', '/contexts/x/messages');
   await ask('GET', '/contexts/none');
@@ -296,8 +308,9 @@ test('the audit trail has changes, exports, cluster commands and refusals, and f
   await refusal(streamUrl(cluster.url(3), 'y', `?access_token=${token}`));
   await ask('DELETE', '/contexts/x?purge=true');
   await cluster.as(OPERATOR, 3)('DELETE', '/cluster/nodes/node-2/drain');
+  await cluster.as(foreign, 3)('DELETE', '/contexts/x');
   const text = await read();
-  for (const secret of ['private', token, keyOf('a')]) assert.ok(!text.includes(secret));
+  for (const secret of ['private', token, foreign, keyOf('a')]) assert.ok(!text.includes(secret));
   const lines = text
     .trim()
     .split('\n')
@@ -316,10 +329,11 @@ test('the audit trail has changes, exports, cluster commands and refusals, and f
       ['a', 'a', 'createToken', null, 'ok', 201],
       ['a', 'a', 'appendMessages', 'x', 'ok', 201],
       ['a', 'a', 'getMessages', 'x', 'ok', 200],
-      ['ada\\n"', 'a', 'deleteContext', 'x', 'refused', 403],
-      ['ada\\n"', 'a', 'streamContext', 'y', 'refused', 403],
+      ['ada', 'a', 'deleteContext', 'x', 'refused', 403],
+      ['ada', 'a', 'streamContext', 'y', 'refused', 403],
       ['a', 'a', 'deleteContext', 'x', 'ok', 202],
       ['FASTPACA_API_KEY', null, 'undrainNode', null, 'ok', 200],
+      [sub, 'a', 'deleteContext', 'x', 'refused', 403],
     ],
   );
   assert.deepEqual(
@@ -330,5 +344,5 @@ test('the audit trail has changes, exports, cluster commands and refusals, and f
 });
 
 test('generated requests for the data of other tenants find nothing', async () => {
-  await probeIsolation(cluster, { requests: 600, seed: SEED });
+  await probeIsolation(cluster, { requests: 240 * ROUNDS, seed: SEED });
 });
