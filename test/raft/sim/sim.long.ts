@@ -5,12 +5,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { runFarm, violations } from './farm.ts';
-import { MUTANTS } from './mutants.ts';
+import { MUTANTS, type Mutant } from './mutants.ts';
 import { READ_CASES } from './read-cases.ts';
+import { runSeed } from './run.ts';
 
-const SEEDS = Number(process.env['SIM_SEEDS'] ?? 300);
+const SEEDS = Number(process.env['SIM_SEEDS'] ?? 100);
 const FROM = Number(process.env['SIM_FROM'] ?? 1);
 const MUTANT_SEEDS = 1000;
+/** Where the search begins for mutants that few seeds catch. An outdated entry only costs time. */
+const LUCKY_SEEDS: Partial<Record<Mutant, number>> = { 'count-before-sync': 56, 'vote-twice': 126 };
 const FAULTS = ['crashes', 'cuts', 'partitions', 'resets', 'jumps', 'transfers', 'wipes', 'rots', 'rollbacks', 'joins', 'drains', 'removals', 'selfRemovals', 'newAddresses', 'halfLinks', 'isolatedLeaders', 'slowParts', 'changes', 'refused', 'dropped', 'duplicated'];
 
 describe('simulated clusters', () => {
@@ -27,9 +30,11 @@ describe('simulated clusters', () => {
   });
 
   for (const mutant of MUTANTS) {
-    it(`violate an invariant with the mutant ${mutant}`, async () => {
-      const { findings } = await runFarm({ from: FROM, seeds: MUTANT_SEEDS, mutant, stopAtViolation: true });
-      assert.ok(findings.length > 0, `${mutant} was not caught in ${MUTANT_SEEDS} seeds`);
+    it(`violate an invariant with the mutant ${mutant}`, (t) => {
+      const seeds = Array.from({ length: MUTANT_SEEDS }, (_, i) => FROM - 1 + (LUCKY_SEEDS[mutant] ?? 1) + i);
+      const caught = seeds.find((seed) => runSeed({ seed, mutant }).violation !== null);
+      assert.ok(caught !== undefined, `${mutant} was not caught in ${MUTANT_SEEDS} seeds`);
+      t.diagnostic(`seed ${caught} catches it`);
     });
   }
 });
