@@ -21,6 +21,7 @@ describe('a later version', () => {
     const writers = new Writers(
       cluster.nodes.map((node) => node.url),
       await createContexts(cluster.node(0).url, 'versions', 16),
+      200,
     );
     t.after(() => writers.stop());
     for (const [i, node] of cluster.nodes.entries()) {

@@ -3,10 +3,10 @@
  * reads nor acknowledge writes that did not commit.
  */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
-import { buildFaultyDisk, type FaultyDisk } from '../support/machine/faulty-disk.ts';
+import { buildFaultyDisk } from '../support/machine/faulty-disk.ts';
 import { History } from '../support/history.ts';
 import { createContexts } from '../support/retrying.ts';
 
@@ -16,13 +16,13 @@ async function isReplaced(url: string, node: NodeProcess): Promise<boolean> {
   return groups.every(({ leader }) => leader !== null && leader !== node.name);
 }
 
-describe('a stalled node', () => {
-  let cluster: ClusterProcesses;
-  before(async () => {
-    cluster = await ClusterProcesses.start(3);
-  });
-  after(() => cluster.stop());
+const cluster = await ClusterProcesses.create(3);
+after(() => cluster.stop());
+const disk = await buildFaultyDisk(cluster.dir);
+for (const node of cluster.nodes) node.start(disk.env(node));
+await cluster.ready();
 
+describe('a stalled node', () => {
   test('after SIGSTOP serves no stale read and acknowledges only committed writes', async (t) => {
     const contexts = await createContexts(cluster.node(0).url, 'stall', 30);
     const history = new History(contexts);
@@ -49,25 +49,14 @@ describe('a stalled node', () => {
       }
       await until('the node to serve again', () => history.acknowledged(victim.url) > before + 20);
     }
+    await until('enough calls to prove something', () => history.reads > 200 && history.acknowledged() > 200);
     await history.stop();
     await cluster.ready();
-    assert.ok(history.reads > 200 && history.acknowledged() > 200, `${history.reads} reads and ${history.acknowledged()} appends are too few to prove anything`);
     await history.check(cluster.node(0).url);
   });
 });
 
 describe('a disk', () => {
-  let cluster: ClusterProcesses;
-  let disk: FaultyDisk;
-
-  before(async () => {
-    cluster = await ClusterProcesses.create(3);
-    disk = await buildFaultyDisk(cluster.dir);
-    for (const node of cluster.nodes) node.start(disk.env(node));
-    await cluster.ready();
-  });
-  after(() => cluster.stop());
-
   test('whose syncs hang for seconds causes neither lost writes nor stale reads', async (t) => {
     const contexts = await createContexts(cluster.node(0).url, 'slow', 30);
     const history = new History(contexts);
@@ -75,6 +64,7 @@ describe('a disk', () => {
     for (const node of cluster.nodes) history.load(node.url, 2);
     const victim = cluster.node(1);
     const other = cluster.node(2);
+    await until('the node to lead something', async () => !(await isReplaced(other.url, victim)));
     for (const ms of ['200', '2500']) {
       await until('appends to flow', () => history.acknowledged(victim.url) > 50);
       await disk.say(victim, ms);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, before, describe, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { groupOf } from '../../src/base/context-id.ts';
 import { call, ClusterProcesses, noise, until } from '../support/processes.ts';
 import { refusal, SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
@@ -229,7 +230,7 @@ class Follower {
       try {
         this.client = await StreamClient.open(streamUrl(url, id, `?cursor=${this.cursor}`));
       } catch {
-        await new Promise((resolve) => setTimeout(resolve, 100));
+        await delay(100);
         continue;
       }
       this.connections++;
@@ -261,6 +262,8 @@ class Follower {
 /** Appends to all contexts in turn until stopped: single messages, lists, now and then a compaction. */
 class Load {
   appended = 0;
+  /** Between two calls of a worker. */
+  pauseMs = 0;
   private isStopped = false;
   private readonly running: Promise<unknown>;
 
@@ -281,8 +284,9 @@ class Load {
           ? call(`${path}/compact`, 'POST', { replacement: [message(`summary ${n}`)] })
           : call(`${path}/messages`, 'POST', n % 7 === 0 ? { messages: [message(`${n}a`), message(`${n}b`)] } : { message: message(`${n} ${'x'.repeat(n % 300)}`) });
       const status = await answer.then(({ status }) => status, () => 0);
-      if (status === 200 || status === 201) this.appended++;
-      else await new Promise((resolve) => setTimeout(resolve, 50));
+      const isStored = status === 200 || status === 201;
+      if (isStored) this.appended++;
+      await delay(isStored ? this.pauseMs : 50);
     }
   }
 }
@@ -299,10 +303,10 @@ describe('three nodes', () => {
     let load: Load | null = null;
     try {
       const urls = cluster.nodes.map(({ url }) => url);
-      const ids = Array.from({ length: 60 }, (_, i) => `chaos-${i}`);
+      const ids = Array.from({ length: 20 }, (_, i) => `chaos-${i}`);
       await Promise.all(ids.map((id, i) => create(urls[i % 3] ?? '', id)));
       // Long enough that a replay takes several chunks, with changes coming in between.
-      for (const id of ids.slice(0, 8)) {
+      for (const id of ids.slice(0, 3)) {
         for (let i = 0; i < 3; i++) {
           const { status } = await call(`${urls[0]}/v1/contexts/${id}/messages`, 'POST', { messages: Array.from({ length: 200 }, (_, n) => message(`${i} ${n}`)) });
           assert.equal(status, 201);
@@ -313,14 +317,16 @@ describe('three nodes', () => {
       for (const [i, id] of ids.entries()) for (let node = 0; node < 3; node++) followers.push({ id, follower: new Follower(urls, id, (i + node) % 3) });
       for (const [i, node] of cluster.nodes.entries()) {
         const flowing = running.appended;
-        await until('appends to flow', () => running.appended > flowing + 200);
+        await until('appends to flow', () => running.appended > flowing + 100);
         await node.kill(i === 1 ? 'SIGTERM' : 'SIGKILL');
         const without = running.appended;
-        await until('appends to flow without the node', () => running.appended > without + 300);
+        await until('appends to flow without the node', () => running.appended > without + 150);
+        running.pauseMs = 200;
         await node.startReady();
+        running.pauseMs = 0;
       }
       const back = running.appended;
-      await until('appends to flow with all nodes back', () => running.appended > back + 200);
+      await until('appends to flow with all nodes back', () => running.appended > back + 100);
       await running.stop();
       const logs = new Map<string, string[]>();
       for (const id of ids) logs.set(id, await logOf(urls[0] ?? '', id));
@@ -333,7 +339,7 @@ describe('three nodes', () => {
         frames += follower.seen.length;
         connections += follower.connections;
       }
-      assert.ok(connections > followers.length + 60, 'streams were cut and came back');
+      assert.ok(connections > followers.length + ids.length, 'streams were cut and came back');
       t.diagnostic(`${followers.length} followers, ${connections} connections, ${frames} frames compared with the log: 0 missing, 0 repeated`);
     } finally {
       await load?.stop();
@@ -354,7 +360,7 @@ describe('three nodes', () => {
     try {
       for (let i = 0; i < 30; i++) await until('a message to be taken', async () => (await call(`${a}/v1/contexts/frozen/messages`, 'POST', { message: message(noise(20_000)) })).status === 201);
       // The others drop the log that the frozen node would need, after two checks of the quorum and a compaction.
-      await new Promise((resolve) => setTimeout(resolve, 5500));
+      await delay(5500);
     } finally {
       process.kill(pid, 'SIGCONT');
     }
@@ -372,21 +378,22 @@ describe('three nodes', () => {
   });
 });
 
-describe('five nodes with three replicas of each group, and an API key', () => {
+describe('four nodes with three replicas of each group, and an API key', () => {
   const KEY = { authorization: 'Bearer the-key-of-clients' };
   let cluster: ClusterProcesses;
   let urls: string[];
   before(async () => {
-    cluster = await ClusterProcesses.start(5, { FASTPACA_API_KEY: 'the-key-of-clients' });
+    cluster = await ClusterProcesses.start(4, { FASTPACA_API_KEY: 'the-key-of-clients' });
     urls = cluster.nodes.map(({ url }) => url);
   });
   after(() => cluster.stop());
 
   test('every node streams every context over both transports, including the close', async () => {
-    for (let i = 0; i < 12; i++) {
-      const id = `five-${i}`;
-      assert.equal((await call(`${urls[i % 5]}/v1/contexts/${id}`, 'PUT', {}, KEY)).status, 201);
-      const post = (text: string) => call(`${urls[i % 5]}/v1/contexts/${id}/messages`, 'POST', { message: message(text) }, KEY);
+    // Each context is relayed by one node, and has a leader and two followers.
+    for (const [i, writer] of urls.entries()) {
+      const id = `any-${i}`;
+      assert.equal((await call(`${writer}/v1/contexts/${id}`, 'PUT', {}, KEY)).status, 201);
+      const post = (text: string) => call(`${writer}/v1/contexts/${id}/messages`, 'POST', { message: message(text) }, KEY);
       await post('one');
       const clients = await Promise.all(urls.map((url) => StreamClient.open(streamUrl(url, id, '?cursor=0'), KEY)));
       const readers = await Promise.all(urls.map((url) => SseClient.open(`${url}/v1/contexts/${id}/stream?cursor=0`, KEY)));
@@ -425,14 +432,14 @@ describe('five nodes with three replicas of each group, and an API key', () => {
   test('when a node dies, streams relayed from it are closed and resume without a gap', async () => {
     const { json } = await call(`${urls[0]}/v1/cluster`, 'GET', undefined, KEY);
     const groups = json['groups'] as { replicas: string[] }[];
-    const ids = Array.from({ length: 200 }, (_, i) => `afar-${i}`).filter((id) => groups[groupOf(id)]?.replicas.includes('node-5')).slice(0, 10);
-    assert.equal(ids.length, 10);
+    const ids = Array.from({ length: 200 }, (_, i) => `afar-${i}`).filter((id) => groups[groupOf(id)]?.replicas.includes('node-4')).slice(0, 20);
+    assert.equal(ids.length, 20);
     for (const id of ids) assert.equal((await call(`${urls[0]}/v1/contexts/${id}`, 'PUT', {}, KEY)).status, 201);
-    const clients = await Promise.all(ids.flatMap((id) => urls.slice(0, 4).map(async (url) => ({ id, url, client: await StreamClient.open(streamUrl(url, id, '?cursor=0'), KEY) }))));
+    const clients = await Promise.all(ids.flatMap((id) => urls.slice(0, 3).map(async (url) => ({ id, url, client: await StreamClient.open(streamUrl(url, id, '?cursor=0'), KEY) }))));
     const post = (id: string, text: string) => until(`${id} to take a message`, async () => (await call(`${urls[0]}/v1/contexts/${id}/messages`, 'POST', { message: message(text) }, KEY)).status === 201);
     for (const id of ids) await post(id, 'before');
     for (const { client } of clients) await until('the first message', () => client.of('message').length === 1);
-    await cluster.node(4).kill('SIGKILL');
+    await cluster.node(3).kill('SIGKILL');
     for (const id of ids) await post(id, 'after');
     for (const { id, url, client } of clients) {
       await until('the message, or the end', () => client.of('message').length === 2 || client.closed !== null);

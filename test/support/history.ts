@@ -3,8 +3,12 @@
  * they began, acknowledged appends are in the log at their seq, and appends reported as not applied are absent.
  */
 import assert from 'node:assert/strict';
+import { setTimeout as delay } from 'node:timers/promises';
 import { call } from './processes.ts';
 import { textsOf } from './retrying.ts';
+
+/** Between two calls of a loop, so that the load does not grow with the speed of the machine. */
+const PAUSE_MS = 100;
 
 interface Written {
   readonly id: string;
@@ -66,7 +70,7 @@ export class History {
     }
     assert.ok(answer === null || [408, 429, 503].includes(answer.status), `append answered ${answer?.status}: ${answer?.text}`);
     this.written.push({ id, text, via: url, seq: answer?.json['outcome'] === 'not_applied' ? 0 : null });
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    await delay(20);
   }
 
   async read(url: string, id: string): Promise<void> {
@@ -93,6 +97,9 @@ export class History {
   }
 
   private async loop(first: number, step: (id: string) => Promise<void>): Promise<void> {
-    for (let i = first * 7; !this.stopped; i++) await step(this.contexts[i % this.contexts.length] ?? '');
+    for (let i = first * 7; !this.stopped; i++) {
+      await step(this.contexts[i % this.contexts.length] ?? '');
+      await delay(PAUSE_MS);
+    }
   }
 }
