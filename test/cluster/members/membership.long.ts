@@ -7,6 +7,8 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { MOVES_MAX } from '../../../src/cluster/replica-planner.ts';
 import {
   call,
   ClusterProcesses,
@@ -40,7 +42,7 @@ describe('membership', () => {
     writers = new Writers(
       cluster.nodes.map(({ url }) => url),
       await createContexts(cluster.node(0).url, 'moving', 12),
-      100,
+      500,
     );
   });
   after(async () => {
@@ -73,6 +75,8 @@ describe('membership', () => {
     await until(
       what,
       async () => {
+        // The answer is large, and moves take many seconds.
+        await delay(500);
         seen = await view(from);
         const leaders = active.map((name) => stateOf(seen, name).leaders);
         return (
@@ -179,12 +183,12 @@ describe('membership', () => {
   test('a node that starts on the directory of a removed member joins as a new one', async () => {
     node('node-5').start();
     await node('node-5').ready();
-    await settled(
-      'node-5 to have its share',
-      'node-5',
-      ['node-1', 'node-2', 'node-3', 'node-5'],
-      (seen) => stateOf(seen, 'node-5').groups > 150,
-    );
+    // The first test waits for a whole share. Here the next one interrupts the moves.
+    await until('replicas to move to node-5', async () => {
+      const { state, groups } = stateOf(await view('node-5'), 'node-5');
+      return state === 'active' && groups > 2 * MOVES_MAX;
+    });
+    await advances();
     assert.equal(existsSync(join(node('node-5').dir, 'db.set-aside')), false);
   });
 
