@@ -8,7 +8,7 @@ import { json, startModel } from '../support/model/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { releasedServer, RELEASES } from '../support/released.ts';
 
-const SMALL_HEAP = { NODE_OPTIONS: '--max-old-space-size=256' };
+const heapOf = (megabytes: number) => ({ NODE_OPTIONS: `--max-old-space-size=${megabytes}` });
 /** A node that does not answer for so long is applying the command. */
 const SILENCE_MS = 1500;
 
@@ -70,7 +70,7 @@ for (const [steps, calls] of [
   [1, 900],
 ] as const) {
   test(`a log of 0.5.0 that ends with an upsert of ${steps} × ${calls} changed results`, async (t) => {
-    const node = await newNode(t, SMALL_HEAP);
+    const node = await newNode(t, heapOf(256));
     await node.startReady({}, releasedServer(RELEASES[11]));
     const stepOf = (step: number, content: string) => {
       const ids = times(calls, (i) => `call-${step}-${i}`);
@@ -98,8 +98,8 @@ for (const [steps, calls] of [
   });
 }
 
-test('a log of 0.5.0 that ends with a rewind over 150 MB, on a heap of 256 MB', async (t) => {
-  const node = await newNode(t, SMALL_HEAP);
+test('a log of 0.5.0 that ends with a rewind over 75 MB, on a heap of 128 MB', async (t) => {
+  const node = await newNode(t, heapOf(128));
   await node.startReady({}, releasedServer(RELEASES[11]));
   const create = { metadata: { user_id: 'ada' } };
   await send(node, 'POST /contexts/c/messages', { create, message: user('Show the sales.') });
@@ -111,7 +111,7 @@ test('a log of 0.5.0 that ends with a rewind over 150 MB, on a heap of 256 MB', 
     sold: true,
   }));
   const rows = JSON.stringify(table);
-  const answers = Math.ceil(150e6 / rows.length);
+  const answers = Math.ceil(75e6 / rows.length);
   for (let page = 0; page < answers; page++) {
     const fields = `"type":"tool-sql","toolCallId":"c${page}","state":"output-available","input":{}`;
     const part = `{${fields},"output":{"page":${page},"rows":${rows}}}`;

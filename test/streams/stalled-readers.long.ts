@@ -1,6 +1,6 @@
 /**
- * A crowd stops reading, on three nodes with default settings. STALLED_READERS=10000 makes it a
- * measurement, whose figures are printed.
+ * A crowd stops reading, on a node with default settings. STALLED_READERS=10000 makes it a
+ * measurement on three nodes, whose figures are printed.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -11,9 +11,10 @@ import { WebSocket } from 'ws';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { streamUrl } from '../support/stream-client.ts';
 
-const READERS = Number(process.env['STALLED_READERS'] ?? 600);
-const IS_MEASUREMENT = READERS > 600;
-const CHATS = 10;
+const READERS = Number(process.env['STALLED_READERS'] ?? 200);
+const IS_MEASUREMENT = READERS > 200;
+const NODES = IS_MEASUREMENT ? 3 : 1;
+const CHATS = IS_MEASUREMENT ? 10 : 2;
 /** The small crowd needs large frames to exceed the bound. */
 const MESSAGE_BYTES = IS_MEASUREMENT ? 32_000 : 900_000;
 const STORED = Math.ceil(6_000_000 / MESSAGE_BYTES);
@@ -32,7 +33,7 @@ class Reader {
   #cursor = 0;
 
   constructor(cluster: ClusterProcesses, i: number) {
-    this.#url = streamUrl(cluster.node(i % 3).url, `chat-${Math.floor(i / 6) % CHATS}`);
+    this.#url = streamUrl(cluster.node(i % NODES).url, `chat-${Math.floor(i / 6) % CHATS}`);
     this.#isEvents = i % 2 === 0;
   }
 
@@ -109,7 +110,7 @@ function kernelBytes(): number {
 const options = { skip: process.platform !== 'linux' && 'it reads /proc' };
 
 test('readers that stop are evicted and can resume, and the others go on', options, async (t) => {
-  const cluster = await ClusterProcesses.start(3);
+  const cluster = await ClusterProcesses.start(NODES);
   const stalled = Array.from({ length: READERS }, (_, i) => new Reader(cluster, i));
   const reading = Array.from({ length: 6 * CHATS }, (_, i) => new Reader(cluster, i));
   t.after(async () => {
@@ -120,7 +121,7 @@ test('readers that stop are evicted and can resume, and the others go on', optio
   const append = async (bytes: number): Promise<void> => {
     const message = { role: 'user', content: 'word '.repeat(bytes / 5), token_count: 1 };
     const appends = Array.from({ length: CHATS }, async (_, i) => {
-      const url = `${cluster.node(i % 3).url}/v1/contexts/chat-${i}/messages`;
+      const url = `${cluster.node(i % NODES).url}/v1/contexts/chat-${i}/messages`;
       const headers = { 'idempotency-key': `message-${seq}` };
       const isStored = async () =>
         (await call(url, 'POST', { create: {}, message }, headers)).status < 300;
@@ -148,7 +149,7 @@ test('readers that stop are evicted and can resume, and the others go on', optio
     kernelPeak = Math.max(kernelPeak, kernelBytes());
     // The bound holds at most 145 large frames, or 512 full buffers.
     const kept = IS_MEASUREMENT ? 512 : 150;
-    return (await evicted()).every((count) => count >= READERS / 3 - kept);
+    return (await evicted()).every((count) => count >= READERS / NODES - kept);
   };
   await until('each node to evict readers', isBounded, IS_MEASUREMENT ? WAIT_MS : 60_000);
 
