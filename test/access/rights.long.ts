@@ -6,7 +6,7 @@ import { RIGHTS, type CallNeeds } from '../../src/base/rights.ts';
 import { startModel } from '../support/model/index.ts';
 import { call, until } from '../support/processes.ts';
 import { refusal, SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
-import { CALLS, fill, send, type Example } from './calls.ts';
+import { CALLS, fill, namesContext, send, type Example } from './calls.ts';
 import { bearer, GuardedCluster, jwt, keyOf, OPERATOR, said, SECRET } from './setup.ts';
 
 const ALL = ['read', 'write', 'admin'];
@@ -188,6 +188,10 @@ test('the table has every call of the OpenAPI document, with its x-needs', async
   }
 });
 
+/** Calls that are only passed on to the model need no other right. */
+const changesContext = (example: Example): boolean =>
+  example.method !== 'GET' && namesContext(example) && example.needs.join() !== 'generate';
+
 for (const example of CALLS) {
   test(`${example.method} ${example.path.slice(0, 50)}`, async () => {
     const [found, wanted]: Record<string, number>[] = [{}, {}];
@@ -209,7 +213,7 @@ for (const example of CALLS) {
     }
     assert.equal((await owner('GET', `/contexts/${untouched}`)).text, before);
     for (const cell of cells.filter(isAllowed)) {
-      await run(cell, example.method === 'GET' ? untouched : await filled());
+      await run(cell, changesContext(example) ? await filled() : untouched);
     }
     assert.deepEqual(found, wanted);
   });
