@@ -7,7 +7,7 @@ import { createContexts, RetryingClient, textsOf } from '../support/retrying.ts'
 import { SseClient } from '../support/stream-client.ts';
 
 const DRAFTS = 12;
-const WRITE_MS = 30;
+const WRITE_MS = 150;
 
 /** Adds numbered chunks, one to three in a call, until it is stopped; then finishes the draft. */
 class Writer {
