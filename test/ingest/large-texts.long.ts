@@ -9,8 +9,12 @@ import { call, startCluster, until } from '../support/processes.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
 
 const MiB = 1024 * 1024;
+const LOW_LIMIT = 64 * 1024;
 const cluster = await startCluster(1);
-const urlOf = (path: string): string => `${cluster.node(0).url}/v1/contexts/${path}`;
+/** Has the contexts `low-*`, whose many variants need no megabyte each. */
+const low = await startCluster(1, { FASTPACA_MAX_MESSAGE_BYTES: String(LOW_LIMIT) });
+const urlOf = (path: string): string =>
+  `${(path.startsWith('low-') ? low : cluster).node(0).url}/v1/contexts/${path}`;
 
 const LINE = 'größer 語 🚲 "word" C:\\dir\n';
 const half = (bytes: number): string => LINE.repeat(bytes / 2 / Buffer.byteLength(LINE));
@@ -134,18 +138,22 @@ test('edits, compactions and the end of a draft take large texts', async () => {
   assert.ok(shown[0].content === summary && shown[1].content === answer);
 });
 
-for (const [name, layout] of Object.entries(RESULT_LAYOUTS)) {
+for (const [i, [name, layout]] of Object.entries(RESULT_LAYOUTS).entries()) {
+  const [prefix, limit] = i === 0 ? ['', MiB] : ['low-', LOW_LIMIT];
+  const [whole, short] = [`${prefix}whole-${name}`, `${prefix}short-${name}`];
   test(`a large result is text in every window, whole or shortened: ${name}`, async () => {
-    const messages = [user('Read it.'), ...toolStep(layout('read', long()))];
-    await send(`whole-${name}/messages`, { messages, create: ROOMY });
-    for (const text of await windowsOf(`whole-${name}`)) {
-      assert.ok(text.length > MiB / 2 && /MIDDLE größer/.test(text), text.slice(0, 300));
+    const messages = [user('Read it.'), ...toolStep(layout('read', long(1.1 * limit)))];
+    await send(`${whole}/messages`, { messages, create: ROOMY });
+    for (const text of await windowsOf(whole)) {
+      assert.ok(text.length > limit / 2 && /MIDDLE größer/.test(text), text.slice(0, 300));
     }
-    const found = JSON.parse(await read(`whole-${name}/find?q=middle`));
+    const found = JSON.parse(await read(`${whole}/find?q=middle`));
     assert.match(found.messages[0].snippet, /C:\\dir\n MIDDLE größer/);
-    await send(`short-${name}/messages`, { messages, create: SHORTENING });
-    for (const text of await windowsOf(`short-${name}`)) {
-      assert.match(text, /HEAD größer 語 🚲 .*\d{6} characters not shown.*🚲 .* TAIL/s);
+    await send(`${short}/messages`, { messages, create: SHORTENING });
+    for (const text of await windowsOf(short)) {
+      const [, hidden] =
+        /HEAD größer 語 🚲 .*?(\d+) characters not shown.*🚲 .* TAIL/s.exec(text) ?? [];
+      assert.ok(Number(hidden) > limit / 2, text.slice(0, 300));
       assert.doesNotMatch(text, /MIDDLE|u0001|\ufffd/);
       assert.ok(text.length > 2000 && text.length < 12_000, `${text.length} characters`);
     }
