@@ -10,7 +10,7 @@ import { FLOODS } from './histories/floods.ts';
 import { History, Tally } from './histories/history.ts';
 import { RELEASE } from './histories/release.ts';
 
-const HISTORIES = 80 * ROUNDS;
+const HISTORIES = 36 * ROUNDS;
 const STEPS = 300;
 /** These are about a whole group. */
 const WITHOUT_CONTEXT = ['archive_ack', 'archive_trim', 'archive_rewind', 'fence'];

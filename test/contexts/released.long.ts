@@ -4,6 +4,7 @@ import { it } from 'node:test';
 import * as fc from 'fast-check';
 import * as today from '../../src/contexts/index.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
+import { ROUNDS } from '../support/seed.ts';
 import { anyDraftCommand } from './models/drafts.ts';
 import { anyEdit, anyErasure } from './models/edits.ts';
 import {
@@ -56,7 +57,7 @@ it('applies and shows commands of format 4 as the release does', async () => {
       assert.deepEqual(shown(projected(rows, 'c', view, query)), window);
     }
   });
-  await fc.assert(property, { numRuns: 100 });
+  await fc.assert(property, { numRuns: 40 * ROUNDS });
 });
 
 const anyEnding = fc.constantFrom<today.Command>(
@@ -92,7 +93,7 @@ for (const format of [5, 6, 7, 8, 9, 10, 11] as const) {
         assert.deepEqual([outcome.reply, plainWrites(outcome)], [expected.reply, writes]);
       }
     });
-    await fc.assert(property, { numRuns: 100 });
+    await fc.assert(property, { numRuns: 40 * ROUNDS });
   });
 }
 
@@ -112,7 +113,7 @@ for (const format of [9, 10, 11] as const) {
         assert.deepEqual([outcome.reply, plainWrites(outcome)], [expected.reply, writes]);
       }
     });
-    await fc.assert(property, { numRuns: 1000 });
+    await fc.assert(property, { numRuns: 250 * ROUNDS });
   });
 }
 

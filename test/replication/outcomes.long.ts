@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { startCluster, type Answer, call, until } from '../support/processes.ts';
+import { ROUNDS } from '../support/seed.ts';
 
 const body = (text: string, ifVersion?: number): object => ({ message: { role: 'user', parts: [{ type: 'text', text }] }, ...(ifVersion === undefined ? {} : { if_version: ifVersion }) });
 
@@ -41,6 +42,7 @@ describe('retries and outcomes', () => {
     await Promise.all(ids.map(create));
     const told = new Map<string, string>();
     let isStopped = false;
+    let isRecovering = false;
     const writers = ids.map(async (id) => {
       for (let n = 0; !isStopped; n++) {
         const text = `${id}#${n}`;
@@ -52,16 +54,20 @@ describe('retries and outcomes', () => {
           assert.ok(json['outcome'] === 'not_applied' || json['outcome'] === 'unknown', JSON.stringify(json));
           told.set(text, String(json['outcome']));
         }
+        // Nothing pauses before a loss of the quorum, so that it meets writes under way.
+        if (isRecovering) await delay(200);
       }
     });
     const count = (outcome: string): number => [...told.values()].filter((value) => value === outcome).length;
-    for (let round = 0; round < 2; round++) {
+    for (let round = 0; round < ROUNDS; round++) {
       const applied = count('applied');
       await until('writes to go through', () => count('applied') > applied + 200);
-      const failed = told.size - count('applied');
+      const refused = count('not_applied');
       await loseQuorum();
-      await until('writes to fail', () => told.size - count('applied') >= failed + ids.length);
+      isRecovering = true;
+      await until('writes to fail for certain', () => count('not_applied') >= refused + ids.length);
       await restore();
+      isRecovering = false;
     }
     const applied = count('applied');
     await until('writes to go through again', () => count('applied') > applied + 100);
@@ -77,7 +83,6 @@ describe('retries and outcomes', () => {
       else assert.ok(times <= 1, `${text} is there ${times} times`);
     }
     for (const text of stored.keys()) assert.ok(told.has(text), `${text} was never sent`);
-    assert.ok(count('not_applied') > 0, 'the test saw no failure that is certain');
   });
 
   test('a write repeated with its Idempotency-Key or if_version is applied once', async () => {
@@ -162,6 +167,5 @@ describe('retries and outcomes', () => {
     assert.deepEqual([listed.status, (JSON.parse(listed.text) as { contexts: { id: string }[] }).contexts.map(({ id }) => id)], [200, ['quiet']]);
     const lines = await call(`${base}/v1/contexts/quiet/messages?consistency=stale`, 'GET', undefined, { accept: 'application/x-ndjson' });
     assert.deepEqual([lines.status, lines.text.split('\n').length], [200, 2]);
-    await restore();
   });
 });

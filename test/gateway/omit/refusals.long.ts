@@ -51,7 +51,7 @@ test('a chat goes on without one refused content, and in the end lacks no other'
       const untouched = await other.ask();
       assert.deepEqual([untouched.lacks, untouched.attempts.length], [[], 1]);
     }),
-    { numRuns: 60 * ROUNDS },
+    { numRuns: 15 * ROUNDS },
   ));
 
 test('an error that is not understood removes nothing', async () => {

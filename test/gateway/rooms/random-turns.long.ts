@@ -7,7 +7,8 @@ import { ROUNDS, SEED } from '../../support/seed.ts';
 import { APIS, startRooms } from './setup.ts';
 
 const { model, openRoom } = await startRooms();
-const TURNS = 300;
+/** The whole log is read after each turn, so the cost grows with the square. */
+const TURNS = ROUNDS === 1 ? 150 : 300;
 const ACTIONS = ['ask', 'ask', 'ask', 'ask', 'regenerate', 'edit', 'retry', 'refused'] as const;
 
 const TURN = fc.record({
