@@ -126,7 +126,8 @@ before(async () => {
   await send('PUT', 'long/messages/7', { message: said('edited before the backup') });
   await send('DELETE', 'long/messages/8');
   await send('DELETE', 'long/messages/9?erase=true');
-  for (const group of [EDITED, ERASED]) await talk(idIn(group, 'ballast'), 32, ' '.repeat(250_000));
+  for (const group of [EDITED, ERASED])
+    await talk(idIn(group, 'ballast'), 32, ' ballast'.repeat(31_250));
   const short = [edited, erased, purged, steady];
   for (const id of short) await talk(id, 30);
   for (const id of BUSY) await send('PUT', id, SHORT);
