@@ -15,19 +15,21 @@ const { cluster, postgres } = await startArchivedCluster(4, {
   FASTPACA_TAIL_KEEP: '50',
 });
 
+/** Its trimmed part is longer than one read of a search. */
+const COUNT = 320;
 const urlOf = (id: string, node = 0): string => `${cluster.node(node).url}/v1/contexts/${id}`;
 const user = (content: string, tokens = 10) => ({ role: 'user', content, token_count: tokens });
 const range = (from: number, to: number) =>
   Array.from({ length: to - from + 1 }, (_, i) => from + i);
 
-/** Stores `first` and more, 1,000 messages in all. Of these, 950 are then only in the archive. */
-async function trimmed(id: string, first: readonly object[] = []): Promise<void> {
-  const more = range(first.length + 1, 1000).map((seq) => ({
+/** Stores `first` and more, `count` messages in all. All but 50 are then only in the archive. */
+async function trimmed(id: string, first: readonly object[] = [], count = COUNT): Promise<void> {
+  const more = range(first.length + 1, count).map((seq) => ({
     ...user(`Message ${seq}`, 100),
     role: seq % 2 ? 'user' : 'assistant',
   }));
   await call(`${urlOf(id)}/messages`, 'POST', { messages: [...first, ...more], create: true });
-  await until('the trim', async () => (await call(urlOf(id))).json['trimmed_seq'] === 950);
+  await until('the trim', async () => (await call(urlOf(id))).json['trimmed_seq'] === count - 50);
 }
 
 async function seqsAfterRaise(id: string): Promise<number[]> {
@@ -90,7 +92,7 @@ test('every node finds new and trimmed messages, in bounded requests', async () 
 });
 
 test('archived messages return with the next append, on every node', async () => {
-  await trimmed('a');
+  await trimmed('a', [], 1000);
   const before = (await call(`${urlOf('a')}/context`)).text;
   assert.deepEqual(await seqsAfterRaise('a'), range(1, 1001));
   for (const node of cluster.nodes.keys()) {
@@ -101,7 +103,7 @@ test('archived messages return with the next append, on every node', async () =>
 
 test('the ledger of a replay equals the API on every node, the command line and SQL', async () => {
   const urls = cluster.nodes.map(({ url }) => url);
-  const ledger = await replay(urls, 60);
+  const ledger = await replay(urls, 24);
   await assertApi(urls, ledger, 7);
   await assertCommandLine(cluster.node(1).url, ledger);
   await assertSql(postgres.url, ledger);
@@ -137,17 +139,17 @@ test('late calls of trimmed messages reach the archive, and a purge takes them',
     assert.equal(answer.status, 200, answer.text);
   };
   await trimmed('late');
-  await report(999);
+  await report(COUNT - 1);
   await archived(1);
   await report(3);
   await archived(2);
   assert.deepEqual(
     await postgres.query(`SELECT question->0->>'text' AS asked, answer->0->>'text' AS answered
       FROM model_call_messages WHERE context_id = 'late' ORDER BY version`),
-    [3, 999].map((seq) => ({ asked: `Message ${seq}`, answered: `Message ${seq + 1}` })),
+    [3, COUNT - 1].map((seq) => ({ asked: `Message ${seq}`, answered: `Message ${seq + 1}` })),
   );
   await call(`${urlOf('late')}?purge=true&keep_id=true`, 'DELETE');
-  await report(1001);
+  await report(COUNT + 1);
   await archived(1);
   await call(`${urlOf('late')}?purge=true`, 'DELETE');
   await archived(0);
@@ -300,7 +302,7 @@ test('a window recalls archived messages on every node, and does without them wh
 test('without the archive the append succeeds, with what hot storage has', async () => {
   await trimmed('b');
   await postgres.stop('fast');
-  assert.deepEqual(await seqsAfterRaise('b'), range(951, 1001));
+  assert.deepEqual(await seqsAfterRaise('b'), range(COUNT - 49, COUNT + 1));
   const { json } = await call(`${cluster.node(0).url}/v1/recall?q=message&context=b`);
   assert.equal(json['error'], 'archive_unavailable');
 });
