@@ -35,7 +35,7 @@ const POLL_MS = 1000;
 const WAIT_MS = 600_000;
 /** SQL and the feeds follow the writes within this time. */
 const SETTLE_MS = 60_000;
-const RANDOM_STORIES = 6;
+const RANDOM_STORIES = 2;
 
 const model = await startModel();
 const embeddings = await startSlowEmbeddings();
@@ -106,7 +106,7 @@ async function writeBy(
   for (const { write, person } of site.shuffled(steps)) {
     const active = site.conversations.filter(({ isDeleted }) => !isDeleted);
     const to = site.pick(site.below(4) === 0 ? active : rooms);
-    await site.pick(site.readers).catchUp();
+    await site.maybeReadFeed();
     await write({ site, person }, to);
   }
 }

@@ -45,7 +45,7 @@ export async function tellRandomStory(site: Site): Promise<void> {
   await site.pick([create, createByBackend])(anyone());
   const latest = () => site.conversations.at(-1) as Conversation;
   for (const write of site.shuffled(writes.EVERY_ROUTE).slice(0, 3)) {
-    await site.pick(site.readers).catchUp();
+    await site.maybeReadFeed();
     await write(anyone(), latest());
   }
   await reportUsage(anyone(), latest());

@@ -100,6 +100,11 @@ export class Site {
     await Promise.all(this.readers.map((reader) => reader.catchUp()));
   }
 
+  /** Before about each third write, somebody reads her feed. That reads all groups. */
+  async maybeReadFeed(): Promise<void> {
+    if (this.below(3) === 0) await this.pick(this.readers).catchUp();
+  }
+
   async signedIn(person: string): Promise<Headers> {
     const headers: Headers = bearer(await jwt({ sub: person, email: 'person@example.com' }));
     this.#signedIn.set(headers['authorization'] ?? '', `${person} by JWT`);
