@@ -6,6 +6,7 @@ import { createClient, type Context } from '../../sdk/src/index.ts';
 import { startArchivedCluster } from '../support/archive/archived-cluster.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
+import { ROUNDS } from '../support/seed.ts';
 import { assertApi, assertCommandLine, assertSql, replay } from './bill/bill-replay.ts';
 import { assertLarge, DATED, LARGE, TIMES, timesOf } from './stored-samples.ts';
 
@@ -103,7 +104,7 @@ test('archived messages return with the next append, on every node', async () =>
 
 test('the ledger of a replay equals the API on every node, the command line and SQL', async () => {
   const urls = cluster.nodes.map(({ url }) => url);
-  const ledger = await replay(urls, 24);
+  const ledger = await replay(urls, 24 * ROUNDS);
   await assertApi(urls, ledger, 7);
   await assertCommandLine(cluster.node(1).url, ledger);
   await assertSql(postgres.url, ledger);
