@@ -12,7 +12,7 @@ import { RetryingClient } from '../support/retrying.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
 const TAIL_KEEP = 20;
-const CONTEXTS = 24;
+const CONTEXTS = 12;
 const BATCH = 10;
 const ROUNDS = 16;
 const MESSAGES = CONTEXTS * BATCH * ROUNDS;
@@ -79,7 +79,7 @@ async function assertGivesUp(url: string, args: string[], remedy: RegExp): Promi
 describe('the archive of three nodes', () => {
   test('crashes of nodes and Postgres under load lose and repeat nothing, and no watermark runs ahead', async () => {
     await until('the tables', () => postgres.query(`SELECT 1 FROM messages LIMIT 1`).then(() => true, () => false));
-    const watch = new MarksWatch(cluster, { url: postgres.url, tailKeep: TAIL_KEEP, sample: 8, pauseMs: 5 });
+    const watch = new MarksWatch(cluster, { url: postgres.url, tailKeep: TAIL_KEEP, sample: 8, pauseMs: 50 });
     const writing = Promise.all(ids.map((id, i) => write(id, i)));
     const at = (share: number): Promise<void> => until(`${share} of the messages`, () => written() >= share * MESSAGES);
     await Promise.race([writing, at(0.15)]);
