@@ -92,7 +92,7 @@ export async function startSite(apps: object, main?: string) {
     /** An erasure's poll reads all groups. Unless the stories take turns, their polls starve the erasures. */
     poll(isDone: () => Promise<boolean>): Promise<boolean> {
       const answer = lastPoll.then(isDone);
-      lastPoll = answer.then((done) => done || sleep(POLL_MS), Boolean);
+      lastPoll = answer.then((done) => sleep(done ? 0 : POLL_MS)).catch(() => undefined);
       return answer;
     },
     async allCold(): Promise<void> {
