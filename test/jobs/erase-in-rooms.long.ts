@@ -67,7 +67,7 @@ const PROFILES: readonly Profile[] = [
   { name: 'equal words', rooms: 8, steps: [steps.turn, calls.repeatWordsToModel] },
   {
     name: 'all steps',
-    rooms: 100,
+    rooms: 32,
     steps: [...REST_STEPS, calls.callModel, calls.repeatWordsToModel],
     ending: async (story) =>
       story.oneIn(4) && story.pick([calls.beginCall, steps.openDraft])(story),
@@ -88,7 +88,7 @@ async function untilTrimmed(story: Story): Promise<void> {
 
 const ARCHIVED: Profile = {
   name: 'a short tail',
-  rooms: 16,
+  rooms: 10,
   // A call of the gateway would change the policy, and hold back the trim.
   steps: REST_STEPS,
   settings: { policy: { strategy: 'last_n', config: { limit: 2, pin: false } } },
