@@ -10,9 +10,10 @@ import { restoreCommand } from '../../src/admin/index.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
 import { call, startCluster, type NodeProcess, until } from '../support/processes.ts';
-import { execute, ROOT } from '../support/programs.ts';
+import { commandOf, execute } from '../support/programs.ts';
 import { createContexts, textsOf, Writers } from '../support/retrying.ts';
 
+const [PROGRAM, ...ARGUMENTS] = commandOf('cli/fastpaca.js');
 let startedAt = '';
 let loadedAt = '';
 /** Texts of the contexts under load, as acknowledged before the backup began. */
@@ -30,6 +31,15 @@ async function assertRefused(from: string, reason: RegExp): Promise<void> {
   assert.match(err, /^fastpaca: [^\n]+\n$/);
 }
 
+/** A folder in which a backup has only its manifest left to write. */
+async function nearlyComplete(name: string): Promise<string> {
+  const path = join(cluster.dir, name);
+  await cp(folder, path, { recursive: true, filter: (file) => !file.includes('manifest') });
+  const { cluster_id } = JSON.parse(await readFile(join(folder, 'manifest.json'), 'utf8'));
+  await writeFile(join(path, 'unfinished.json'), JSON.stringify({ cluster_id, started_at: startedAt, with_archive: false }));
+  return path;
+}
+
 test('the copy of a group has the messages that were acknowledged right before', async () => {
   const group = groupOf('fresh');
   for (const node of cluster.nodes) {
@@ -43,11 +53,11 @@ test('the copy of a group has the messages that were acknowledged right before',
 test('a killed backup is incomplete, and goes on when it runs again', async (t) => {
   const { url } = cluster.node(1);
   loadedAt = new Date().toISOString();
-  const writers = new Writers(cluster.nodes.map((node) => node.url), await createContexts(url, 'busy', 16));
+  const writers = new Writers(cluster.nodes.map((node) => node.url), await createContexts(url, 'busy', 16), 200);
   t.after(() => writers.stop());
-  await until('appends to flow', () => writers.count > 100);
+  await until('appends to flow', () => writers.count > 32);
   acknowledged = structuredClone(writers.acked);
-  const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', folder, '--url', url], { stdio: 'inherit' });
+  const child = spawn(PROGRAM, [...ARGUMENTS, 'backup', folder, '--url', url], { stdio: 'inherit' });
   const copied = async (): Promise<string[]> => (await readdir(folder).catch(() => [])).filter((name) => /^group.*zst$/.test(name));
   await until('some groups to be copied', async () => (await copied()).length > 5);
   child.kill('SIGKILL');
@@ -86,7 +96,7 @@ test('an answer that is cut off is asked for again, and a folder of other files 
 test('a backup that is ended counts as failed, and begins again after an hour', async () => {
   const { url } = cluster.node(0);
   const stale = join(cluster.dir, 'stale');
-  const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', stale, '--url', url], { stdio: 'ignore' });
+  const child = spawn(PROGRAM, [...ARGUMENTS, 'backup', stale, '--url', url], { stdio: 'ignore' });
   await until('a group to be copied', async () => (await readdir(stale).catch((): string[] => [])).includes('group-000.zst'));
   child.kill('SIGTERM');
   assert.deepEqual(await once(child, 'exit'), [143, null]);
@@ -119,10 +129,10 @@ test('a backup records its failure, however often it gets SIGTERM', async () => 
   const { url } = cluster.node(0);
   const last = async () => (await execute('cli/fastpaca.js', ['cluster', 'events', '--url', url], { cwd: cluster.dir, env: {} })).out.match(/A backup .*/g)?.at(-1);
   const then = `trap '' TERM; while kill $PPID; do sleep 0.01; done 2> /dev/null & exit 8`;
-  await execute('cli/fastpaca.js', ['backup', 'signalled-late', '--then', then, '--url', url], { cwd: cluster.dir, env: {} });
+  await execute('cli/fastpaca.js', ['backup', await nearlyComplete('signalled-late'), '--then', then, '--url', url], { cwd: cluster.dir, env: {} });
   assert.equal(await last(), 'A backup failed: the command of --then exited with 8');
   const early = join(cluster.dir, 'signalled-early');
-  const child = spawn(process.execPath, [join(ROOT, 'cli/fastpaca.js'), 'backup', early, '--url', url], { stdio: 'ignore' });
+  const child = spawn(PROGRAM, [...ARGUMENTS, 'backup', early, '--url', url], { stdio: 'ignore' });
   await until('a group to be copied', async () => (await readdir(early).catch((): string[] => [])).includes('group-000.zst'));
   await until('the end', () => !child.kill('SIGTERM'));
   assert.equal(await last(), 'A backup failed: it was interrupted');
@@ -132,7 +142,7 @@ test('SIGTERM ends a backup whose record gets no answer', async (t) => {
   const { url, pid } = cluster.node(0);
   t.after(() => process.kill(pid, 'SIGCONT'));
   const then = `trap '' TERM; kill -STOP ${pid}; while kill $PPID; do sleep 0.1; done > /dev/null 2>&1 &`;
-  const { code } = await execute('cli/fastpaca.js', ['backup', 'unanswered', '--then', then, '--url', url], { cwd: cluster.dir, env: {} });
+  const { code } = await execute('cli/fastpaca.js', ['backup', await nearlyComplete('unanswered'), '--then', then, '--url', url], { cwd: cluster.dir, env: {} });
   assert.equal(code, 143);
 });
 
