@@ -10,7 +10,7 @@ import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { parseAllDocuments } from 'yaml';
 import { ROOT } from '../support/programs.ts';
-import { npmTool, tool } from '../support/tools.ts';
+import { LAZY_GC, npmTool, tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 export const CHART = join(ROOT, 'helm');
@@ -119,7 +119,7 @@ export interface RenderOptions {
 /** `helm template demo` in namespace chat. Rejects with Helm's own words. */
 export async function render({ helm = HELM, chart = CHART, values, set = [], flags = ['--kube-version', KUBE_VERSION] }: RenderOptions = {}): Promise<Manifest[]> {
   const args = ['template', 'demo', chart, '--namespace', 'chat', ...(values === undefined ? [] : ['--values', values]), ...[IMAGE, ...set].flatMap((pair) => ['--set', pair]), ...flags];
-  const { stdout } = await run(helm, args, { env: { HOME: tmpdir(), KUBECONFIG: '/dev/null' }, maxBuffer: 1 << 24 });
+  const { stdout } = await run(helm, args, { env: { ...LAZY_GC, HOME: tmpdir(), KUBECONFIG: '/dev/null' }, maxBuffer: 1 << 24 });
   return parseAllDocuments(stdout).flatMap((document) => {
     if (document.errors.length > 0) throw document.errors[0];
     const manifest: Manifest | null = document.toJS();
@@ -187,7 +187,7 @@ export async function holdToKubernetes(named: Readonly<Record<string, readonly M
       }
     }
     writeFileSync(join(dir, 'manifests.ts'), code);
-    const flags = ['--noEmit', '--strict', '--skipLibCheck', '--types', '', '--target', 'es2024', '--module', 'nodenext', join(dir, 'manifests.ts')];
+    const flags = ['--noEmit', '--singleThreaded', '--strict', '--skipLibCheck', '--types', '', '--target', 'es2024', '--module', 'nodenext', join(dir, 'manifests.ts')];
     await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), ...flags], { cwd: dir }).catch((error: { stdout: string }) => {
       throw new Error(`fields that Kubernetes does not know, or of another type:\n${error.stdout.replace(/^.*?: error/gm, 'error')}`);
     });

@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
-import { ROOT, SERVER_FLAGS } from '../support/programs.ts';
+import { commandOf, ROOT, SERVER as PROGRAM } from '../support/programs.ts';
 import { parseDockerfile } from './dockerfile.ts';
 import { Hosts } from './hosts.ts';
 
-export const SERVER = [process.execPath, ...SERVER_FLAGS, join(ROOT, 'src/main.ts')];
+export const SERVER: string[] = commandOf(PROGRAM);
 /** For a node of `Hosts`, with a smaller ballast file. */
 export const ON_HOST = { FASTPACA_RAFT_DATA_DIR: Hosts.DATA, FASTPACA_BALLAST_BYTES: '0' };
 

@@ -15,7 +15,7 @@ import { Agent, fetch } from 'undici';
 import { Authority, type Pair } from '../support/certificates.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
-import { tool } from '../support/tools.ts';
+import { LAZY_GC, tool } from '../support/tools.ts';
 
 const run = promisify(execFile);
 const COMMAND_MS = 120_000;
@@ -54,6 +54,9 @@ export class ControlPlane {
   /** Working directory and home of all commands. */
   readonly dir = mkdtempSync(join(tmpdir(), 'fastpaca-kubernetes-'));
   private readonly env = {
+    ...LAZY_GC,
+    // With one thread, the many short waits cause no spinning.
+    GOMAXPROCS: '1',
     PATH: `${dirname(tool('kube-apiserver', 'newest'))}:${process.env['PATH']}`,
     HOME: this.dir,
     KUBECONFIG: join(this.dir, 'kubeconfig'),
@@ -156,6 +159,7 @@ export class ControlPlane {
       'tls-private-key-file': key,
       'token-auth-file': 'tokens.csv',
       'authorization-mode': 'RBAC',
+      'enable-priority-and-fairness': false,
       'admission-control-config-file': 'admission.json',
       'service-account-issuer': this.url,
       'service-account-key-file': cert,

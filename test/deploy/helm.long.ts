@@ -13,6 +13,7 @@ import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 import { CHART, HELM, holdToKubernetes, OLD_HELM, podEnv, podSpec, render, startApiServer, the } from './chart.ts';
 import type { Manifest, PodSpec } from './chart.ts';
+import { ON_HOST, SERVER } from './containers.ts';
 import { parseDockerfile } from './dockerfile.ts';
 import { Hosts } from './hosts.ts';
 import { newDirectory } from '../storage/stores.ts';
@@ -250,7 +251,7 @@ test('three pods found a cluster, and clients need the generated key', async (t)
   t.after(() => hosts.close());
   const key = podEnv(manifests, 0)['FASTPACA_API_KEY'] ?? '';
   for (let at = 0; at < 3; at++) {
-    hosts.start(at, { ...podEnv(manifests, at), FASTPACA_RAFT_DATA_DIR: Hosts.DATA, FASTPACA_BALLAST_BYTES: '0' }, [process.execPath, join(ROOT, 'src/main.ts')]);
+    hosts.start(at, { ...podEnv(manifests, at), ...ON_HOST }, SERVER);
   }
   await hosts.ready();
   assert.equal(hosts.call(2, '/v1/cluster').status, 401);

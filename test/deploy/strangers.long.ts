@@ -11,10 +11,10 @@ import { ROOT } from '../support/programs.ts';
 import { podEnv, render } from './chart.ts';
 import { compose, environment, IMAGE, ON_HOST, SERVER, type File } from './containers.ts';
 import { Hosts } from './hosts.ts';
+import { FASTPACA } from './off-site/terminal.ts';
 
 const KEY = 'the-key-of-the-operator';
 const WITH_KEY = ['--header', `authorization: Bearer ${KEY}`];
-const PROGRAM = [process.execPath, join(ROOT, 'cli/fastpaca.js')];
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 const said = (content: string): string[] => [
   '--json',
@@ -52,7 +52,7 @@ function assertAsksForKey(hosts: Hosts): void {
 test("the README's command serves its own machine by IPv4 and IPv6, and no other, also through a proxy", async (t) => {
   const args = /npx fastpaca (start.*)/.exec(read('README.md'))?.[1]?.split(' ') ?? [];
   assert.ok(!args.includes('--host'));
-  const { hosts } = await start(t, {}, [...PROGRAM, ...args]);
+  const { hosts } = await start(t, {}, [...FASTPACA, ...args]);
   assertUnreachable(hosts);
   const url = 'http://[::1]:4000/v1/contexts/a/messages';
   assert.equal(hosts.callOn(0, url, ...said('Hi')).status, 201);
@@ -61,7 +61,7 @@ test("the README's command serves its own machine by IPv4 and IPv6, and no other
 });
 
 test('the local cluster serves only its own machine', async (t) => {
-  const { hosts, child } = await start(t, {}, [...PROGRAM, 'start', '--cluster', '--nodes=1']);
+  const { hosts, child } = await start(t, {}, [...FASTPACA, 'start', '--cluster', '--nodes=1']);
   try {
     assertUnreachable(hosts);
   } finally {

@@ -12,10 +12,11 @@ import { DISK_FORMAT } from '../../src/base/constants.ts';
 import { addChecksum, NODE_KEY, writeU32 } from '../../src/storage/disk-format.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
-import { ROOT } from '../support/programs.ts';
+import { commandOf, ROOT, SERVER } from '../support/programs.ts';
 import { withRows } from '../storage/stores.ts';
 
-const MAIN = join(ROOT, 'src/main.ts');
+const [PROGRAM, ...ARGUMENTS] = commandOf(SERVER);
+const QUIET = { FASTPACA_LOG_LEVEL: 'silent', FASTPACA_BALLAST_BYTES: '0', NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '' };
 const page = readFileSync(join(ROOT, 'docs/troubleshoot.md'), 'utf8');
 
 /** Rows of the table below a heading, as lists of their cells. */
@@ -42,7 +43,7 @@ test('the messages of refused starts are listed', async (t) => {
   const told = rows('Starts that are refused').map(([phrase = '']) => phrase.replaceAll('`', '').replace('…', ''));
   const seen: string[] = [];
   const refuse = (phrase: string, env: Record<string, string>, uid?: number): void => {
-    const { status, stderr } = spawnSync(process.execPath, [MAIN], { env: { FASTPACA_LOG_LEVEL: 'silent', FASTPACA_BALLAST_BYTES: '0', ...env }, encoding: 'utf8', timeout: 20_000, ...(uid === undefined ? {} : { uid }) });
+    const { status, stderr } = spawnSync(PROGRAM, ARGUMENTS, { env: { ...QUIET, ...env }, encoding: 'utf8', timeout: 20_000, ...(uid === undefined ? {} : { uid }) });
     assert.equal(status, 2, `${phrase}: ${stderr}`);
     assert.match(stderr, /^fastpaca: [^\n]+\n$/, 'one line');
     assert.ok(stderr.includes(phrase), `${phrase}: ${stderr}`);
@@ -65,8 +66,8 @@ test('the messages of refused starts are listed', async (t) => {
   const address = taken.address();
   refuse('cannot listen', { FASTPACA_HOST: '127.0.0.1', PORT: String(typeof address === 'object' ? address?.port : 0), FASTPACA_RAFT_DATA_DIR: join(dir, 'taken') });
 
-  const env = { FASTPACA_NODE_NAME: 'one', FASTPACA_RAFT_DATA_DIR: join(dir, 'one'), PORT: String(await freePort()), FASTPACA_HOST: '127.0.0.1', FASTPACA_BALLAST_BYTES: '0', FASTPACA_LOG_LEVEL: 'silent' };
-  const running = spawn(process.execPath, [MAIN], { env, stdio: 'ignore' });
+  const env = { FASTPACA_NODE_NAME: 'one', FASTPACA_RAFT_DATA_DIR: join(dir, 'one'), PORT: String(await freePort()), FASTPACA_HOST: '127.0.0.1', ...QUIET };
+  const running = spawn(PROGRAM, ARGUMENTS, { env, stdio: 'ignore' });
   t.after(() => running.kill('SIGKILL'));
   await until('the node to be alive', async () => (await fetch(`http://127.0.0.1:${env.PORT}/health/live`).catch(() => null))?.status === 200);
   refuse('Resource temporarily unavailable', { ...env, PORT: String(await freePort()) });

@@ -4,6 +4,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { writeFastpaca } from '../deploy/off-site/terminal.ts';
 import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
@@ -37,7 +38,7 @@ export class Terminal {
 
   static async open(env: Record<string, string>): Promise<Terminal> {
     const terminal = new Terminal(await freePort(PORTS), env);
-    symlinkSync(join(ROOT, 'cli/fastpaca.js'), join(terminal.#home, 'fastpaca'));
+    writeFastpaca(terminal.#home);
     symlinkSync(join(ROOT, 'node_modules'), join(terminal.#folder, 'node_modules'));
     writeFileSync(join(terminal.#home, 'variables'), '');
     // On a terminal, curl shows no progress either.

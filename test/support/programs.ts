@@ -17,7 +17,7 @@ export const SERVER_SOURCE = join(ROOT, 'src/main.ts');
 const CLI_SOURCE = join(ROOT, 'cli/fastpaca.js');
 /** Programs of the tests' nodes and commands. long/build.ts bundles them. */
 export const SERVER = process.env['TEST_SERVER'] ?? SERVER_SOURCE;
-const CLI = process.env['TEST_CLI'] ?? CLI_SOURCE;
+export const CLI = process.env['TEST_CLI'] ?? CLI_SOURCE;
 
 /**
  * Command line that runs `file`. With TEST_PROGRAM, the path of a binary or an installed

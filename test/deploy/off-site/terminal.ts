@@ -4,8 +4,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { commandOf, ROOT } from '../../support/programs.ts';
-import { tool } from '../../support/tools.ts';
+import { CLI, ROOT, SERVER_FLAGS } from '../../support/programs.ts';
+import { LAZY_GC, tool } from '../../support/tools.ts';
 
 export type Variables = Readonly<Record<string, string>>;
 
@@ -25,6 +25,15 @@ export function documented(page: string, text: string): string {
 export const quoted = (words: readonly string[]): string =>
   words.map((word) => `'${word}'`).join(' ');
 
+/** With the flags of a server, since it may start one. */
+export const FASTPACA = [process.execPath, ...SERVER_FLAGS, CLI];
+
+/** Puts the command `fastpaca` into a folder. */
+export function writeFastpaca(folder: string): void {
+  const script = `#!/bin/sh\nexec ${quoted(FASTPACA)} "$@"\n`;
+  writeFileSync(join(folder, 'fastpaca'), script, { mode: 0o755 });
+}
+
 export class Terminal {
   readonly dir: string;
   private readonly env: Variables;
@@ -33,12 +42,12 @@ export class Terminal {
   constructor(dir: string, env: Variables = {}) {
     const bin = join(dir, 'bin');
     mkdirSync(bin, { recursive: true });
-    const fastpaca = `#!/bin/sh\nexec ${quoted(commandOf('cli/fastpaca.js'))} "$@"\n`;
-    writeFileSync(join(bin, 'fastpaca'), fastpaca, { mode: 0o755 });
+    writeFastpaca(bin);
     symlinkSync(join(ROOT, 'deploy/fastpaca-off-site'), join(bin, 'fastpaca-off-site'));
     symlinkSync(tool('restic', 'backup'), join(bin, 'restic'));
     this.dir = dir;
     this.env = {
+      ...LAZY_GC,
       PATH: `${bin}:${process.env['PATH']}`,
       HOME: dir,
       NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '',
