@@ -5,7 +5,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../../support/ports.ts';
 import { until } from '../../support/processes.ts';
-import { tool } from '../../support/tools.ts';
+import { LAZY_GC, tool } from '../../support/tools.ts';
 
 const SECRET = 'secret-of-the-bucket';
 const PARTS = ['master', 'volume', 'filer', 's3'];
@@ -49,7 +49,7 @@ export class Bucket {
     const args = Object.entries(flags).map(([name, value]) => `-${name}=${value}`);
     const child = spawn(tool('weed', 'backup'), ['server', ...args], {
       cwd: dir,
-      env: { HOME: dir, TMPDIR: dir },
+      env: { ...LAZY_GC, HOME: dir, TMPDIR: dir },
       stdio: ['ignore', 'ignore', 'pipe'],
     });
     this.child = child;
@@ -86,6 +86,13 @@ export class Bucket {
       return [Buffer.from(await (await fetch(filer + FullPath)).arrayBuffer())];
     };
     return (await Promise.all(entries.map(read))).flat();
+  }
+
+  /** Makes this the repository's only key. */
+  async replaceKeys({ name, text }: { name: string; text: string }): Promise<void> {
+    const keys = `${this.url('filer')}/buckets/backups/fastpaca/keys`;
+    await fetch(`${keys}?recursive=true`, { method: 'DELETE' });
+    await fetch(`${keys}/${name}`, { method: 'PUT', body: text });
   }
 
   async stop(): Promise<void> {

@@ -14,6 +14,7 @@ import { call, ClusterProcesses, until } from '../../support/processes.ts';
 import { createContexts, RetryingClient, textsOf, Writers } from '../../support/retrying.ts';
 import { settingOf } from '../systemd.ts';
 import { Bucket } from './bucket.ts';
+import { quickKey } from './quick-key.ts';
 import { documented, Terminal, type Variables } from './terminal.ts';
 
 const NIGHT = '/backup/2026-12-23';
@@ -170,13 +171,14 @@ after(async () => {
 });
 
 test('a backup under writes reaches the bucket, where nothing can be read', async () => {
-  writers = new Writers(urls(), await createContexts(cluster.node(0).url, 'busy', 4), 200);
-  await until('appends to flow', () => writers.count > 40);
+  writers = new Writers(urls(), await createContexts(cluster.node(0).url, 'busy', 4), 500);
+  await until('appends to flow', () => writers.count > 24);
   await backUp();
   assert.deepEqual(await records(), ['finished']);
   assert.deepEqual(readdirSync(join(terminal.dir, 'var/tmp')), []);
   const objects = Buffer.concat(await bucket.objects());
   assert.ok(objects.length > FILE.length, `${objects.length} bytes`);
+  await bucket.replaceKeys(await quickKey(terminal, settings()));
   // The files of a backup are compressed, so their own bytes must be absent too.
   await type('restic restore latest --target plain', settings());
   const plain = readdirSync(join(terminal.dir, 'plain')).map((name) =>

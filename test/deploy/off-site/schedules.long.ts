@@ -1,6 +1,14 @@
 /** The commands of CronJob, unit and Compose service back up a node with a key and TLS to one repository. */
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Authority } from '../../support/certificates.ts';
@@ -11,6 +19,7 @@ import { tool } from '../../support/tools.ts';
 import { backupPod, podEnv, render } from '../chart.ts';
 import { certificateNames } from '../kubernetes/documents.ts';
 import { allowedCalls, settingOf } from '../systemd.ts';
+import { quickKey } from './quick-key.ts';
 import { documented, quoted, Terminal, type Variables } from './terminal.ts';
 
 const KEY = 'the-key-of-the-operator';
@@ -78,6 +87,9 @@ test('the CronJob creates the repository, and discards the copy of a killed run'
     FASTPACA_URL: url.origin,
   });
   assert.match(output, /created restic repository/);
+  const [keys, key] = [join(cluster.dir, 'repository/keys'), await quickKey(terminal, repository)];
+  for (const name of readdirSync(keys)) rmSync(join(keys, name));
+  writeFileSync(join(keys, key.name), key.text);
   assert.match(await terminal.run('restic dump latest manifest.json', repository), /cluster_id/);
   assert.deepEqual(readdirSync(room), []);
 });
