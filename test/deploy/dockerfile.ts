@@ -38,7 +38,7 @@ export function parseDockerfile(text: string): Stage[] {
   return stages.filter(({ instructions }) => instructions.length > 0);
 }
 
-/** Copies what .dockerignore lets through: the last pattern that matches a path, or a folder above it, decides. */
+/** Copies what .dockerignore lets through: the last pattern that matches a path, or a folder above it, decides. No ignored folder is entered. */
 export function copyContext(to: string): void {
   const patterns = readFileSync(join(ROOT, '.dockerignore'), 'utf8').split('\n').filter((line) => line !== '' && !line.startsWith('#'));
   const isIgnored = (path: string): boolean => {
@@ -46,13 +46,7 @@ export function copyContext(to: string): void {
     const last = patterns.findLast((pattern) => folders.some((folder) => matchesGlob(folder, pattern.replace(/^!/, ''))));
     return last !== undefined && !last.startsWith('!');
   };
-  for (const top of readdirSync(ROOT)) {
-    if (top === '.git' || top === 'node_modules') continue;
-    for (const path of statSync(join(ROOT, top)).isDirectory() ? readdirSync(join(ROOT, top), { recursive: true, encoding: 'utf8' }).map((name) => join(top, name)) : [top]) {
-      if (path.includes('node_modules') || isIgnored(path) || !statSync(join(ROOT, path)).isFile()) continue;
-      cpSync(join(ROOT, path), join(to, path));
-    }
-  }
+  cpSync(ROOT, to, { recursive: true, filter: (path) => path === ROOT || (path !== join(ROOT, '.git') && !isIgnored(relative(ROOT, path))) });
 }
 
 /** Container settings of the last stage. */
