@@ -18,7 +18,7 @@ import {
   type TlsPostgres,
 } from '../support/postgres/postgres-tls.ts';
 import { ROOT } from '../support/programs.ts';
-import { tool } from '../support/tools.ts';
+import { LAZY_NODE, tool } from '../support/tools.ts';
 import { listens } from './listens.ts';
 
 const PAGE = readFileSync(join(ROOT, 'docs/archive.md'), 'utf8');
@@ -168,7 +168,13 @@ for (const [folder, version] of Object.entries({ oldest: 14, newest: 18 })) {
     const env = { ...process.env, NODE_TEST_CONTEXT: undefined, DATABASE_URL: postgres.server.url };
     await promisify(execFile)(
       process.execPath,
-      ['--test', '--test-concurrency=1', '--test-reporter=./test/support/reporter.ts', ...files],
+      [
+        ...LAZY_NODE,
+        '--test',
+        '--test-concurrency=1',
+        '--test-reporter=./test/support/reporter.ts',
+        ...files,
+      ],
       { cwd: ROOT, env },
     ).catch((error: { stdout: string }) => assert.fail(error.stdout));
   });

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { newDirectory } from '../storage/stores.ts';
-import { installed, TOOLS } from '../support/tools.ts';
+import { installed, LAZY_GC, TOOLS } from '../support/tools.ts';
 import { compileCommonJs } from './packed/commonjs.ts';
 import { documentedCode } from './package.ts';
 import { app, cluster, KEY, url } from './setup.ts';
@@ -39,6 +39,7 @@ const [providersUrl] = await Promise.race([
 ]);
 /** Nothing else is inherited, so that no framework finds a real account. */
 const ENVIRONMENT = {
+  ...LAZY_GC,
   PATH: process.env['PATH'],
   HOME: join(app, '..'),
   FASTPACA_URL: url,
@@ -50,6 +51,8 @@ const ENVIRONMENT = {
   ORACLE_RUNS: process.env['ORACLE_RUNS'],
   TEST_SEED: process.env['TEST_SEED'],
 };
+/** Without a second process for the file, and without V8's top compiler. */
+const FLAGS = ['--test-isolation=none', '--max-opt=2', '--min-semi-space-size=32'];
 const TIMEOUT = ENVIRONMENT.ORACLE_RUNS === undefined ? ['--test-timeout=300000'] : [];
 
 async function run(...args: string[]): Promise<void> {
@@ -87,11 +90,11 @@ after(async () => {
 });
 
 test('adapters, samples and tests have no type error', async () => {
-  await run(join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', '.');
+  await run(join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', '.', '--singleThreaded');
 });
 
 for (const file of ['assistant-ui.ts', 'bills.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
-  test(`test/frameworks/${file} passes`, () => run('--test', ...TIMEOUT, file));
+  test(`test/frameworks/${file} passes`, () => run(...FLAGS, '--test', ...TIMEOUT, file));
 }
 
 for (const module of ['node16', 'commonjs']) {

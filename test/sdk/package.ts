@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
+import { LAZY_GC } from '../support/tools.ts';
 
 const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');
@@ -73,6 +74,6 @@ export function documentedCode(page: string, language = 'ts'): string[] {
 /** Compiles an application's module to `name`.mjs as a strict application would. */
 export async function compile(app: string, name: string, code: string, options: readonly string[] = [], extension = 'mts'): Promise<void> {
   writeFileSync(join(app, `${name}.${extension}`), code);
-  const strict = ['--strict', '--exactOptionalPropertyTypes', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,dom', '--types', ''];
-  await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), ...strict, ...options, `${name}.${extension}`], { cwd: app }).catch((error: { stdout: string }) => assert.fail(error.stdout));
+  const strict = ['--singleThreaded', '--skipDefaultLibCheck', '--strict', '--exactOptionalPropertyTypes', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,dom', '--types', ''];
+  await run(process.execPath, [join(ROOT, 'node_modules/typescript/bin/tsc'), ...strict, ...options, `${name}.${extension}`], { cwd: app, env: { ...process.env, ...LAZY_GC } }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 }
