@@ -6,9 +6,11 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { call, startCluster } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
-import { installed, tool, TOOLS } from '../support/tools.ts';
+import { installed, LAZY_GC, tool, TOOLS } from '../support/tools.ts';
 
 const PAGE = readFileSync(join(ROOT, 'docs/frameworks/other-languages.md'), 'utf8');
+/** Flags of Go's compiler: no optimisation, no inlining, no data for debuggers. */
+const PLAIN = '-N -l -dwarf=false';
 
 export type Site = Awaited<ReturnType<typeof startSite>>;
 
@@ -54,7 +56,9 @@ function goEnvironment(): Record<string, string> {
     PATH: `${dirname(tool('go'))}:${modules}/bin:/usr/bin:/bin`,
     GOPATH: modules,
     GOCACHE: join(modules, 'cache'),
-    GOFLAGS: '-trimpath',
+    ...LAZY_GC,
+    // Optimising these two large packages would take most of the time.
+    GOFLAGS: `-trimpath '-gcflags=github.com/openai/...=${PLAIN}' '-gcflags=languages/...=${PLAIN}'`,
     GOPROXY: 'off',
     CGO_ENABLED: '0',
   };
