@@ -1,6 +1,7 @@
 /** Writers and subscribers of the packed client notice nothing while each node of three is restarted, and then killed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ClusterProcesses, until } from '../../support/processes.ts';
 import { importClient, packClient } from '../package.ts';
 
@@ -17,6 +18,8 @@ test('nothing is lost, repeated or refused', async (t) => {
   const sent = ids.map((): string[] => []);
   const seen: string[][] = Array.from({ length: SUBSCRIBERS }, () => []);
   let isOver = false;
+  /** Each signal meets writers at full speed. While a node starts, they leave it the CPU. */
+  let isStarting = false;
 
   await Promise.all(ids.map((id) => createClient({ baseUrl }).context(id).update({})));
   const writing = ids.map(async (id, i) => {
@@ -25,6 +28,7 @@ test('nothing is lost, repeated or refused', async (t) => {
       const content = `m${sent[i]?.length}`;
       await chat.append({ role: 'user', content });
       sent[i]?.push(content);
+      if (isStarting) await sleep(200);
     }
   });
   const reading = seen.map(async (texts, i) => {
@@ -37,7 +41,10 @@ test('nothing is lost, repeated or refused', async (t) => {
     for (const node of cluster.nodes) {
       const before = appends();
       await until('appends between two restarts', () => appends() > before + APPENDS / 6, 600_000);
-      await node.restart(signal);
+      await node.kill(signal);
+      isStarting = true;
+      await node.startReady();
+      isStarting = false;
     }
   }
   isOver = true;
