@@ -2,12 +2,14 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
-import { SEED } from '../support/seed.ts';
+import { ROUNDS, SEED } from '../support/seed.ts';
 import { simulate, type Tally } from './simulation/conversation.ts';
+
+const CONVERSATIONS = 200 * ROUNDS;
 
 it('no request is refused or lacks its floor, and valid reasoning stays', async () => {
   const tally: Tally = {};
-  for (let seed = SEED; seed < SEED + 600; seed++) await simulate(seed, tally);
+  for (let seed = SEED; seed < SEED + CONVERSATIONS; seed++) await simulate(seed, tally);
   const events = [
     'cuts',
     'edits',
@@ -25,7 +27,7 @@ it('no request is refused or lacks its floor, and valid reasoning stays', async 
     'filled after a cut',
   ];
   for (const event of [...events, ...PROVIDERS.map((provider) => `requests for=${provider}`)])
-    assert.ok((tally[event] ?? 0) > 100, event);
+    assert.ok((tally[event] ?? 0) > CONVERSATIONS / 6, event);
   for (const event of ['refills', 'filled after a refill', 'cuts of steps'])
-    assert.ok((tally[event] ?? 0) > 10, event);
+    assert.ok((tally[event] ?? 0) > CONVERSATIONS / 60, event);
 });

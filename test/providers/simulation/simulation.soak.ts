@@ -1,0 +1,3 @@
+/** Ten times the conversations. */
+process.env['TEST_ROUNDS'] ??= '10';
+await import('../simulation.long.ts');
