@@ -88,7 +88,7 @@ export class ConsoleBrowser {
       await page.screenshot({ path: join(folder, `${name}.png`) });
     }
     await page.evaluate(`void (window.axe ?? (() => { ${AXE}\n })())`);
-    const { violations } = await page.evaluate<AxeResults>('axe.run()');
+    const { violations } = await page.evaluate<AxeResults>(`axe.run({ resultTypes: ['violations'] })`);
     assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).slice(0, 3).join(' ')}`), [], name);
     const overflow = await page.evaluate('document.documentElement.scrollWidth - innerWidth');
     assert.ok(Number(overflow) <= 0, `${name}: the page is ${overflow} px too wide`);
