@@ -10,6 +10,8 @@ if ! cmp -s requirements.txt .venv/installed.txt; then
   cp requirements.txt .venv/installed.txt
 fi
 if [[ ${1:-} == --install ]]; then exit; fi
+# pip compiles nothing, so the first import must keep its bytecode for the many later processes.
+unset PYTHONDONTWRITEBYTECODE
 status=0
 .venv/bin/ruff check --quiet || status=1
 .venv/bin/ruff format --check --quiet || status=1

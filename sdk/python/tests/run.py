@@ -1,6 +1,8 @@
 """Runs the tests against a server of this repository: `run.py`, or `run.py test_client` for one file."""
 
+import asyncio.constants
 import contextlib
+import gc
 import os
 import random
 import signal
@@ -18,8 +20,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 KEY = "key-of-the-tests"
-# test/support/programs.ts explains the flag.
-SERVER = ["node", "--max-opt=2", str(ROOT / "src/main.ts")]
+# test/support/programs.ts explains the flag and the variable.
+SERVER = ["node", "--max-opt=2", os.environ.get("TEST_SERVER", str(ROOT / "src/main.ts"))]
 
 
 class Server:
@@ -33,6 +35,7 @@ class Server:
         data = Path(directory, "data")
         self._env = {
             "PATH": os.environ["PATH"],
+            "NODE_COMPILE_CACHE": str(ROOT / "node_modules/.cache/compile"),
             "PORT": str(self.port),
             "FASTPACA_HOST": "127.0.0.1",
             "FASTPACA_API_KEY": KEY,
@@ -89,6 +92,10 @@ def main() -> None:
     global server
     # Ends the server, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    # The frameworks make millions of objects that stay.
+    gc.set_threshold(100_000)
+    # unittest's event loops keep their checks, but record no stack for each callback.
+    asyncio.constants.DEBUG_STACK_DEPTH = 0
     with tempfile.TemporaryDirectory() as directory:
         server = Server(directory)
         os.environ |= {"FASTPACA_URL": server.url, "FASTPACA_API_KEY": KEY}

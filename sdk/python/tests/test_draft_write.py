@@ -24,6 +24,11 @@ ANSWER = {"role": "assistant", "content": "Done"}
 SHARED = "/v1/drafts"
 
 
+def setUpModule() -> None:
+    # Each test ends with a collection, which need not walk the objects of all frameworks.
+    gc.freeze()
+
+
 class Add(NamedTuple):
     path: str
     body: Any
