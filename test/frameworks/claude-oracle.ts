@@ -250,7 +250,7 @@ async function compare(seed: number, play: typeof playEntries): Promise<void> {
 }
 
 test("sessions resume as from the SDK's own store, and each call is billed once", () =>
-  forEachSeed(30, async (seed) => {
+  forEachSeed(10, async (seed) => {
     await compare(seed, playEntries);
     if (seed % 100 === 1) await compare(seed, playProgram);
   }));

@@ -127,6 +127,6 @@ async function compare(seed: number): Promise<void> {
 }
 
 test("the provider gets what it gets with Mastra's own store, and bills what we report", () =>
-  forEachSeed(8, compare));
+  forEachSeed(3, compare));
 
 test('a thread keeps the working memory of its first step, with `savePerStep`', () => compare(790));

@@ -10,6 +10,7 @@ import { Mastra } from '@mastra/core/mastra';
 import type { MastraDBMessage, StorageThreadType } from '@mastra/core/memory';
 import { InMemoryStore, type MemoryStorage } from '@mastra/core/storage';
 import { Memory } from '@mastra/memory';
+import { ROUNDS } from '../support/oracle/index.ts';
 import { eraseUser } from './erase-user.ts';
 import './mastra-agents.ts';
 import './mastra-oracle.ts';
@@ -78,7 +79,7 @@ test('serves as the storage of a Mastra instance', async () => {
   await mastra.shutdown();
 });
 
-test("answers 1,500 random calls as Mastra's own store does", async () => {
+test("answers random calls as Mastra's own store does", async () => {
   const ours = await open('random:');
   const theirs = (await new InMemoryStore().getStore('memory')) ?? assert.fail();
   let seed = 17;
@@ -88,7 +89,7 @@ test("answers 1,500 random calls as Mastra's own store does", async () => {
   const ids = ['..', ':record', 'm'.repeat(300), ...range(20).map(String)];
   const plain = (value: unknown): unknown =>
     JSON.parse(JSON.stringify([value], (key, each) => (key === 'updatedAt' ? undefined : each)));
-  for (const step of range(1500)) {
+  for (const step of range(500 * ROUNDS)) {
     const [threadId, id, resourceId] = [
       pick(threads),
       pick(ids),

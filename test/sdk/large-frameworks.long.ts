@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { newDirectory } from '../storage/stores.ts';
-import { installed, LAZY_GC, TOOLS } from '../support/tools.ts';
-import { compileCommonJs } from './packed/commonjs.ts';
+import { installed, LAZY_GC, LAZY_NODE, TOOLS } from '../support/tools.ts';
+import { compileCommonJs } from './packed/commonjs-project.ts';
 import { documentedCode } from './package.ts';
 import { app, cluster, KEY, url } from './setup.ts';
 
@@ -49,10 +49,9 @@ const ENVIRONMENT = {
   MASTRA_TELEMETRY_DISABLED: '1',
   MASTRA_OFFLINE: '1',
   ORACLE_RUNS: process.env['ORACLE_RUNS'],
+  TEST_ROUNDS: process.env['TEST_ROUNDS'],
   TEST_SEED: process.env['TEST_SEED'],
 };
-/** Without a second process for the file, and without V8's top compiler. */
-const FLAGS = ['--test-isolation=none', '--max-opt=2', '--min-semi-space-size=32'];
 const TIMEOUT = ENVIRONMENT.ORACLE_RUNS === undefined ? ['--test-timeout=300000'] : [];
 
 async function run(...args: string[]): Promise<void> {
@@ -94,7 +93,8 @@ test('adapters, samples and tests have no type error', async () => {
 });
 
 for (const file of ['assistant-ui.ts', 'bills.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
-  test(`test/frameworks/${file} passes`, () => run(...FLAGS, '--test', ...TIMEOUT, file));
+  test(`test/frameworks/${file} passes`, () =>
+    run(...LAZY_NODE, '--test', '--test-isolation=none', ...TIMEOUT, file));
 }
 
 for (const module of ['node16', 'commonjs']) {

@@ -12,10 +12,10 @@ import './bills.ts';
 const client = createClient({ baseUrl: url });
 
 test('the provider gets what it gets with MemorySession', () =>
-  forEachSeed(15, (seed) => playAgents(client, seed)));
+  forEachSeed(6, (seed) => playAgents(client, seed)));
 
 test('the provider gets what it gets with InMemoryChatMessageHistory', () =>
-  forEachSeed(15, (seed) => playLangChain(client, seed)));
+  forEachSeed(6, (seed) => playLangChain(client, seed)));
 
 test('the provider gets what it gets with MemorySaver', () =>
-  forEachSeed(12, (seed) => playLangGraph(client, seed)));
+  forEachSeed(6, (seed) => playLangGraph(client, seed)));

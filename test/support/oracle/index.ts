@@ -2,7 +2,8 @@
  * Support for oracle tests, which play a seeded conversation with a framework's own store and with
  * ours. It imports no package, as test/frameworks runs outside the checkout.
  *
- * ORACLE_RUNS sets the number of conversations, and TEST_SEED the first seed.
+ * ORACLE_RUNS sets the number of conversations, TEST_ROUNDS multiplies the usual number, and
+ * TEST_SEED is the first seed.
  */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
@@ -18,13 +19,15 @@ function wholeNumber(name: string, otherwise: number): number {
   return value;
 }
 
+export const ROUNDS = wholeNumber('TEST_ROUNDS', 1);
+
 /** Plays `sample` conversations, or ORACLE_RUNS. A failure names its seed. */
 export async function forEachSeed(
   sample: number,
   play: (seed: number) => Promise<unknown>,
 ): Promise<void> {
   const first = wholeNumber('TEST_SEED', 1);
-  const runs = wholeNumber('ORACLE_RUNS', sample);
+  const runs = wholeNumber('ORACLE_RUNS', sample * ROUNDS);
   assert.ok(runs > 0, `ORACLE_RUNS must be at least 1: ${runs}`);
   for (let seed = first; seed < first + runs; seed++) {
     try {
