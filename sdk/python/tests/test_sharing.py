@@ -84,7 +84,9 @@ class SharingTest(unittest.TestCase):
                 work += [pool.submit(thread, new_id()) for _ in range(50)]
             return sum(each.result() for each in work)
 
-        self.assertEqual(forked(10, process), [100] * 10)
+        # All ten at once would overload the node, which then refuses calls.
+        for _ in range(5):
+            self.assertEqual(forked(2, process), [100, 100])
         self.assertEqual(loop.run_until_complete(tasks()), 25)
 
     def test_a_child_reads_and_closes_a_stream_without_taking_frames_from_its_parent(self) -> None:
