@@ -42,7 +42,7 @@ const cluster = await GuardedCluster.start(
       FASTPACA_TENANT_LIMITS:
         'share=100,paced.share=80,paced.streams=4,few.contexts=3,slow.requests=2,small.bytes=200,quiet.streams=1',
       FASTPACA_ARCHIVER_ENABLED: 'true',
-      FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '100',
+      FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
       DATABASE_URL: postgres.url,
     },
   },

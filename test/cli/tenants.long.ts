@@ -136,7 +136,7 @@ test('search takes each prefix of a key, and erase-tenant clears the archive', a
     ...settings,
     DATABASE_URL: database.url,
     FASTPACA_ARCHIVER_ENABLED: 'true',
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '100',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
   });
   t.after(() => archiving.stop().finally(() => database.close()));
   const node = archiving.node(0);

@@ -14,7 +14,7 @@ const postgres = await PostgresServer.start();
 const browser = await ConsoleBrowser.start(1, {
   FASTPACA_UPSTREAM_URL: model.url,
   FASTPACA_ARCHIVER_ENABLED: 'true',
-  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '100',
+  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
   FASTPACA_TAIL_KEEP: '1',
   FASTPACA_COLD_AFTER_MS: '1000',
   DATABASE_URL: postgres.url,

@@ -165,7 +165,7 @@ test('with Postgres the box finds messages in the archive', async (t) => {
   const postgres = await openDatabase();
   const archived = await ConsoleBrowser.start(1, {
     FASTPACA_ARCHIVER_ENABLED: 'true',
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
     DATABASE_URL: postgres.url,
   });
   t.after(async () => {

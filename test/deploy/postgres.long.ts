@@ -98,7 +98,7 @@ async function startNode(
 ): Promise<NodeProcess> {
   const archive = {
     FASTPACA_ARCHIVER_ENABLED: 'true',
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
     FASTPACA_ARCHIVE_GRACE_MS: '200',
     FASTPACA_TAIL_KEEP: '5',
   };

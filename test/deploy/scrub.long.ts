@@ -55,7 +55,7 @@ test('erased content leaves Postgres', async (t) => {
     FASTPACA_API_KEY: KEY,
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: urlOf('owner'),
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
   });
   t.after(() => cluster.stop());
   const api = (method: string, path: string, body?: object) =>

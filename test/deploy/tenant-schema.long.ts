@@ -42,7 +42,7 @@ test('tenants with equal ids in one archive', async (t) => {
     FASTPACA_API_KEY: KEY,
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
     FASTPACA_ARCHIVE_GRACE_MS: '200',
     FASTPACA_TAIL_KEEP: '2',
   });

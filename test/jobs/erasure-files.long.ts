@@ -18,7 +18,7 @@ describe('erasure', () => {
   let postgres: TestDatabase;
   before(async () => {
     postgres = await openDatabase();
-    cluster = await ClusterProcesses.start(3, { FASTPACA_CLUSTER_SECRET: 'a-secret-of-sufficient-length-for-a-cluster', FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50' });
+    cluster = await ClusterProcesses.start(3, { FASTPACA_CLUSTER_SECRET: 'a-secret-of-sufficient-length-for-a-cluster', FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200' });
   });
   after(async () => {
     await cluster?.stop();

@@ -23,7 +23,7 @@ const postgres = await PostgresServer.start();
 const cluster = await ClusterProcesses.create(1, {
   FASTPACA_ARCHIVER_ENABLED: 'true',
   DATABASE_URL: postgres.url,
-  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
   FASTPACA_COLD_AFTER_MS: '1000',
   FASTPACA_UPSTREAM_URL: 'echo',
 });

@@ -16,7 +16,7 @@ const cluster = await startCluster(1, {
   FASTPACA_ANTHROPIC_URL: model.url,
   FASTPACA_ARCHIVER_ENABLED: 'true',
   DATABASE_URL: postgres.url,
-  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '100',
+  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
 });
 after(() => postgres.remove());
 const { url } = cluster.node(0);

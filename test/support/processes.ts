@@ -53,14 +53,14 @@ function parse(text: string): Record<string, unknown> {
   }
 }
 
-/** Polls `condition` until it holds, a costly one less often; throws with `what` after `ms`, and with what `state` says then. */
+/** Polls `condition` until it holds, less often if it is costly or takes long; throws with `what` after `ms`, and with what `state` says then. */
 export async function until(what: string, condition: () => boolean | Promise<boolean>, ms = READY_MS, state?: () => Promise<string>): Promise<void> {
-  const deadline = Date.now() + ms;
+  const first = Date.now();
   for (;;) {
     const began = Date.now();
     if (await condition()) return;
-    if (Date.now() > deadline) throw new Error(`timed out after ${ms} ms waiting for: ${what}${state === undefined ? '' : `\n${await state()}`}`);
-    await new Promise((resolve) => setTimeout(resolve, Math.min(20 + 4 * (Date.now() - began), POLL_MS_MAX)));
+    if (Date.now() > first + ms) throw new Error(`timed out after ${ms} ms waiting for: ${what}${state === undefined ? '' : `\n${await state()}`}`);
+    await new Promise((resolve) => setTimeout(resolve, Math.min(20 + 4 * (Date.now() - began) + (began - first) / 10, POLL_MS_MAX)));
   }
 }
 

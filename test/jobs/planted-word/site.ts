@@ -66,7 +66,7 @@ export async function startSite(apps: object, main?: string) {
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
     // These three only save the hours that trimming and cooling would take.
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
     FASTPACA_ARCHIVE_GRACE_MS: '200',
     FASTPACA_COLD_AFTER_MS: '3000',
     // The packages for traces of earlier releases are not installed.

@@ -28,7 +28,7 @@ export async function startSite(
   const cluster = await startCluster(nodes, {
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
     FASTPACA_ARCHIVE_GRACE_MS: '200',
     FASTPACA_EMBEDDING_MODEL: 'text-embedding-3-small',
     ...env,

@@ -15,7 +15,7 @@ export async function startArchivedCluster(
   const cluster = await startCluster(count, {
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
     FASTPACA_ARCHIVE_GRACE_MS: '200',
     ...env,
   }).catch((error: unknown) => postgres.remove().then(() => Promise.reject(error)));
