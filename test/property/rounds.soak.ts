@@ -13,6 +13,7 @@ const FILES = [
   'gateway/rooms/random-turns',
   'http/overload/large-uploads',
   'replication/outcomes',
+  'torture/small-disk',
 ];
 // With it, a file would report to this process' runner in binary.
 const { NODE_TEST_CONTEXT: _, ...env } = process.env;
