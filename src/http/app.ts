@@ -5,8 +5,7 @@ import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import type { AuditLog } from '../access/index.ts';
 import { FamilyEraser } from '../families/index.ts';
 import type { Ingest } from '../ingest/index.ts';
-import type { NodeTls } from '../transport/index.ts';
-import { createServer } from '../base/node-http.ts';
+import { createServer, type NodeTls } from '../transport/index.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
 import type { OtlpTraces, RequestSpan } from '../telemetry/tracing.ts';
 import { mountAccessRoutes } from './routes/access-routes.ts';

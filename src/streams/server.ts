@@ -8,7 +8,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { isVisible, type ContextHeader } from '../contexts/index.ts';
 import { contextAbsent } from '../queries/index.ts';
-import { createServer } from '../base/node-http.ts';
+import { createServer } from '../transport/index.ts';
 import { webSocketRefusal } from '../base/base-urls.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError, stopping } from '../base/errors.ts';

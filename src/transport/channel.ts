@@ -13,7 +13,7 @@ import type { Duplex } from 'node:stream';
 import { connect as connectTls, createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
 import { buildConnector } from 'undici';
 import { PEER_PROTOCOL } from '../base/constants.ts';
-import { httpRequest, STATUS_CODES } from '../base/node-http.ts';
+import { httpRequest, STATUS_CODES } from './node-http.ts';
 
 export const PEER_PATH = '/_peer';
 /** The keys that the asking node has; in the answer the one to use. */

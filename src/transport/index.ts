@@ -11,6 +11,7 @@ export { asFormats, asFoundingRecord, asMembers, CHECKPOINT_FACT, checkStoredNam
 export type { Formats, FoundingRecord, Member, NodeIdentity } from './identity.ts';
 export { LINK_PATH, readRefusal } from './link-dialer.ts';
 export { PeerLinks } from './links.ts';
+export { createServer } from './node-http.ts';
 export { PeerRequests, RequestKind, type PeerNetwork } from './peer-network.ts';
 export { PeerRegistry, PEERS_FACT } from './peer-registry.ts';
 export { Ticker, Turn, type Every } from './timers.ts';

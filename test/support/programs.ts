@@ -13,6 +13,18 @@ export const SERVER_FLAGS = /\.(test|long|part)\.ts$/.test(process.argv[1] ?? ''
 /** Shortens the pauses of their background jobs, likewise. */
 export const SERVER_ENV = SERVER_FLAGS.length > 0 ? { TEST_INTERVAL_SCALE: '0.25' } : {};
 
+/** Node's flags for the processes of the tests themselves. */
+export const TEST_FLAGS = [
+  // Few tests run for long enough to repay V8's top compiler, and most of their objects die young.
+  '--max-opt=2',
+  '--min-semi-space-size=32',
+  // A full collection marks all that the process has loaded. By default, buffers cause many.
+  '--external-memory-accounted-in-global-limit',
+  '--initial-old-space-size=256',
+  '--single-threaded-gc',
+  '--no-flush-bytecode',
+];
+
 export const SERVER_SOURCE = join(ROOT, 'src/main.ts');
 const CLI_SOURCE = join(ROOT, 'cli/fastpaca.js');
 /** Programs of the tests' nodes and commands. long/build.ts bundles them. */

@@ -1,6 +1,6 @@
 /** What each step runs, and which steps it waits for. A step is a long test or a command. */
 import { join } from 'node:path';
-import { ROOT } from '../programs.ts';
+import { ROOT, TEST_FLAGS } from '../programs.ts';
 
 const BUILDS = join(ROOT, 'node_modules/.cache/server');
 /** The products of the step `build`, as variables for the tests. */
@@ -45,7 +45,7 @@ const COMMANDS: Readonly<Record<string, Command>> = {
 
 export function commandOf(step: string): Command {
   // Only the simulation runs for long enough to repay V8's top compiler.
-  const flags = step.startsWith('test/raft/') ? '' : '--max-opt=2 --min-semi-space-size=32 ';
-  const line = `node ${flags}--test --test-reporter=./test/support/reporter.ts '${step}'`;
+  const flags = step.startsWith('test/raft/') ? '' : TEST_FLAGS.join(' ');
+  const line = `node ${flags} --test --test-reporter=./test/support/reporter.ts '${step}'`;
   return COMMANDS[step] ?? { line, after: READY };
 }
