@@ -1,6 +1,8 @@
 /** The queue of `.ci/run`: what runs side by side, what a run records, and how it is continued. */
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -9,7 +11,7 @@ import { execute } from '../support/long/execute.ts';
 import { Results } from '../support/long/results.ts';
 import { runSteps } from '../support/long/run-steps.ts';
 import { jobsOf, nextJob } from '../support/long/schedule.ts';
-import { until } from '../support/processes.ts';
+import { listen } from '../support/ports.ts';
 
 const folder = mkdtempDisposableSync(join(tmpdir(), 'fastpaca-queue-'));
 after(() => folder.remove());
@@ -36,13 +38,13 @@ test('two cores take three steps, and a second cluster only if nothing else wait
 });
 
 /** A run in which `failing` fails, and which is stopped as `last` begins. */
-async function runOn(commit: string, { resumes = false, failing = '', last = '' }) {
+async function runOn(commit: string, { resumes = false, failing = '', last = '', editedAt = '' }) {
   const stop = new AbortController();
   const started: string[] = [];
   let output = '';
   const choice = { steps: [ALONE, CLUSTER, LIGHT], share: [LIGHT], installs: false, resumes };
   const { isComplete } = await runSteps(choice, {
-    results: new Results(folder.path, { commit, isChanged: false }),
+    results: new Results(folder.path, () => ({ commit, isChanged: started.includes(editedAt) })),
     execute: async (step, logFile) => {
       started.push(step);
       if (step === last) stop.abort();
@@ -74,6 +76,14 @@ test('--resume trusts neither another commit nor a pass before a failure', async
   assert.deepEqual((await runOn('b', { resumes: true })).started, ['build', LIGHT]);
 });
 
+test('no test runs after a failed build, and no pass counts after an edit', async () => {
+  const broken = await runOn('e', { failing: 'build' });
+  assert.deepEqual([broken.isComplete, broken.started], [false, ['build']]);
+  assert.ok(broken.output.endsWith(`Did not run:\n  ${ALONE}\n  ${CLUSTER}\n  ${LIGHT}\n`));
+  await runOn('e', { editedAt: CLUSTER });
+  assert.deepEqual((await runOn('e', { resumes: true })).started, ['build', CLUSTER, LIGHT]);
+});
+
 test('a stopped run ends by naming what did not run', async () => {
   const { isComplete, output } = await runOn('d', { last: CLUSTER });
   assert.equal(isComplete, false);
@@ -92,15 +102,19 @@ test("a step's result has its exit code, its output and the CPU of its children"
   assert.equal((await shell('true')).hasPassed, true);
 });
 
-test('a stop reaches all processes of a step', async () => {
-  const stop = new AbortController();
-  const [began, ended] = [join(folder.path, 'began'), join(folder.path, 'ended')];
-  const child = `trap "touch ${ended}; exit" TERM; touch ${began}; sleep 60 & wait`;
-  const result = shell(`sh -c '${child}' & wait`, stop.signal);
-  await until('the start of the child', () => existsSync(began));
-  stop.abort();
-  assert.equal((await result).hasPassed, false);
-  await until('the end of the child', () => existsSync(ended));
+test('no process outlives its step, whether that ends or is stopped', async () => {
+  await using server = createServer();
+  const leaves = `trap "" TERM; exec 5<>/dev/tcp/127.0.0.1/${await listen(server)}; sleep 600 &`;
+  for (const isStopped of [false, true]) {
+    const stop = new AbortController();
+    const connected = once(server, 'connection');
+    const result = shell(`(${leaves}) ${isStopped ? '; sleep 600' : ''}`, stop.signal);
+    const [socket] = await connected;
+    const closed = once(socket.resume(), 'close');
+    if (isStopped) stop.abort();
+    assert.equal((await result).hasPassed, !isStopped);
+    await closed;
+  }
 });
 
 test('a file fails if it skips a test, ends early, or fails in its last hook', async () => {

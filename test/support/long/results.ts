@@ -23,9 +23,14 @@ export function versionOf(checkout: string): Version {
 export class Results {
   readonly folder: string;
   readonly #table: string;
+  readonly #currentFolder: () => string;
 
-  constructor(parent: string, { commit, isChanged }: Version) {
-    this.folder = join(parent, isChanged ? 'changed' : commit);
+  constructor(parent: string, readVersion: () => Version) {
+    this.#currentFolder = () => {
+      const { commit, isChanged } = readVersion();
+      return join(parent, isChanged ? 'changed' : commit);
+    };
+    this.folder = this.#currentFolder();
     this.#table = join(this.folder, 'results.tsv');
     mkdirSync(this.folder, { recursive: true });
     appendFileSync(this.#table, '');
@@ -36,6 +41,8 @@ export class Results {
   }
 
   record(step: string, { hasPassed, seconds, cpuSeconds }: Result): void {
+    // After an edit or a checkout, the step may have tested other code.
+    if (this.#currentFolder() !== this.folder) return;
     const row = [step, hasPassed ? 'passed' : 'failed', seconds.toFixed(1), cpuSeconds.toFixed(1)];
     appendFileSync(this.#table, `${row.join('\t')}\n`);
   }

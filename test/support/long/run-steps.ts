@@ -1,7 +1,7 @@
 /** Runs the chosen steps that are still due, records their results, and names what is left. */
 import { readFileSync } from 'node:fs';
 import type { Choice } from './choose.ts';
-import { INSTALLS } from './commands.ts';
+import { commandOf, INSTALLS } from './commands.ts';
 import type { Result, Results } from './results.ts';
 import { jobsOf, runQueue } from './schedule.ts';
 
@@ -25,13 +25,15 @@ export async function runSteps(choice: Choice, options: Options): Promise<Outcom
   };
   const earlier = choice.resumes ? results.passed() : new Set<string>();
   const due = choice.steps.filter((step) => !earlier.has(step));
-  const steps = due.length === 0 ? [] : [...(choice.installs ? INSTALLS : []), 'build', ...due];
+  const needed = new Set(due.flatMap((step) => commandOf(step).needs));
+  const steps = [...needed, ...due].filter((step) => choice.installs || !INSTALLS.includes(step));
   printList('The share of this commit, which `.ci/run share` repeats:', choice.share);
   if (choice.resumes) print(`${choice.steps.length - due.length} steps have passed earlier.`);
 
   const began = performance.now();
   const ended = new Map<string, Result>();
   const run = async (step: string): Promise<void> => {
+    if (commandOf(step).needs.some((need) => ended.get(need)?.hasPassed === false)) return;
     const result = await execute(step, results.logOf(step));
     if (signal.aborted) return;
     ended.set(step, result);

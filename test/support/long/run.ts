@@ -12,10 +12,9 @@ import { Results, versionOf } from './results.ts';
 import { runSteps } from './run-steps.ts';
 import { recordTimes } from './times.ts';
 
-const version = versionOf(ROOT);
 let choice: Choice;
 try {
-  choice = choose(process.argv.slice(2), version);
+  choice = choose(process.argv.slice(2), versionOf(ROOT));
 } catch (error) {
   console.error((error as Error).message);
   process.exit(2);
@@ -32,7 +31,7 @@ const env = {
 };
 
 const { passed, isComplete } = await runSteps(choice, {
-  results: new Results(join(ROOT, 'build/test-results'), version),
+  results: new Results(join(ROOT, 'build/test-results'), () => versionOf(ROOT)),
   execute: (step, logFile) => execute(commandOf(step).line, { logFile, env, signal }),
   print: console.log,
   signal,

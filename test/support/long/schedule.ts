@@ -32,7 +32,7 @@ const DEMANDING = [
 
 export interface Job extends Step {
   readonly isDemanding: boolean;
-  readonly after: readonly string[];
+  readonly needs: readonly string[];
 }
 
 function demandsCores(step: string): boolean {
@@ -46,7 +46,7 @@ export function jobsOf(steps: readonly string[]): Job[] {
     .map((step) => ({
       ...step,
       isDemanding: demandsCores(step.name),
-      after: commandOf(step.name).after,
+      needs: commandOf(step.name).needs,
     }))
     .toSorted((a, b) => Number(b.isDemanding) - Number(a.isDemanding) || b.seconds - a.seconds);
 }
@@ -61,7 +61,7 @@ export function nextJob(
   cores = availableParallelism(),
 ): Job | undefined {
   const unfinished = new Set([...waiting, ...running].map(({ name }) => name));
-  const ready = waiting.filter(({ after }) => !after.some((name) => unfinished.has(name)));
+  const ready = waiting.filter(({ needs }) => !needs.some((name) => unfinished.has(name)));
   if (running.length === 0) return ready[0];
   if (running.length > cores || running.some(({ name }) => ALONE.includes(name))) return undefined;
   const sociable = ready.filter(({ name }) => !ALONE.includes(name));

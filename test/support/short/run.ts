@@ -16,7 +16,8 @@ run({
   // One more than two cores, because some tests wait.
   concurrency: 3,
   execArgv: TEST_FLAGS,
-  timeout: 600_000 * ROUNDS,
+  // Of a whole process, which in `.ci/run` shares its cores with other steps.
+  timeout: 1_500_000 * ROUNDS,
   ...(process.env['COVERAGE'] ? coverage : {}),
 })
   .compose(report)
