@@ -67,3 +67,12 @@ test('showing and checking messages loads no state machine', () => {
     [],
   );
 });
+
+test("a node does not load Node's own undici", () => {
+  const loaded = loadedBy('--import', './src/node.ts', '--eval', '');
+  assert.ok(loaded.some((line) => line.endsWith('src/http/app.ts')));
+  assert.deepEqual(
+    loaded.filter((line) => line.includes('deps/undici')),
+    [],
+  );
+});

@@ -17,8 +17,8 @@ import {
   startTlsPostgres,
   type TlsPostgres,
 } from '../support/postgres/postgres-tls.ts';
-import { ROOT } from '../support/programs.ts';
-import { LAZY_NODE, tool } from '../support/tools.ts';
+import { ROOT, TEST_FLAGS } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 import { listens } from './listens.ts';
 
 const PAGE = readFileSync(join(ROOT, 'docs/archive.md'), 'utf8');
@@ -169,7 +169,7 @@ for (const [folder, version] of Object.entries({ oldest: 14, newest: 18 })) {
     await promisify(execFile)(
       process.execPath,
       [
-        ...LAZY_NODE,
+        ...TEST_FLAGS,
         '--test',
         '--test-concurrency=1',
         '--test-reporter=./test/support/reporter.ts',

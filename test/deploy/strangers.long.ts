@@ -7,11 +7,10 @@ import { test, type TestContext } from 'node:test';
 import { parseEnv } from 'node:util';
 import { parse } from 'yaml';
 import { until } from '../support/processes.ts';
-import { ROOT } from '../support/programs.ts';
+import { FASTPACA, ROOT } from '../support/programs.ts';
 import { podEnv, render } from './chart.ts';
 import { compose, environment, IMAGE, ON_HOST, SERVER, type File } from './containers.ts';
 import { Hosts } from './hosts.ts';
-import { FASTPACA } from './off-site/terminal.ts';
 
 const KEY = 'the-key-of-the-operator';
 const WITH_KEY = ['--header', `authorization: Bearer ${KEY}`];

@@ -4,11 +4,10 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { writeFastpaca } from '../deploy/off-site/terminal.ts';
 import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
-import { ROOT } from '../support/programs.ts';
+import { ROOT, writeFastpaca } from '../support/programs.ts';
 
 const SHOWN_PORT = 4000;
 const PORTS = 3;

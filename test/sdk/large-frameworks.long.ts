@@ -7,7 +7,8 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { newDirectory } from '../storage/stores.ts';
-import { installed, LAZY_GC, LAZY_NODE, TOOLS } from '../support/tools.ts';
+import { TEST_FLAGS } from '../support/programs.ts';
+import { installed, LAZY_GC, TOOLS } from '../support/tools.ts';
 import { compileCommonJs } from './packed/commonjs-project.ts';
 import { documentedCode } from './package.ts';
 import { app, cluster, KEY, url } from './setup.ts';
@@ -94,7 +95,7 @@ test('adapters, samples and tests have no type error', async () => {
 
 for (const file of ['assistant-ui.ts', 'bills.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
   test(`test/frameworks/${file} passes`, () =>
-    run(...LAZY_NODE, '--test', '--test-isolation=none', ...TIMEOUT, file));
+    run(...TEST_FLAGS, '--test', '--test-isolation=none', ...TIMEOUT, file));
 }
 
 for (const module of ['node16', 'commonjs']) {

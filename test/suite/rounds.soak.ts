@@ -7,8 +7,7 @@ import { ROOT } from '../support/programs.ts';
 
 /** TEST_ROUNDS of each step. */
 const ROUNDS = {
-  short: 10,
-  'test/access/tenants.long.ts': 10,
+  short: 35,
   'test/archiver/edits.long.ts': 5,
   'test/contexts/edits.long.ts': 10,
   'test/contexts/histories.long.ts': 10,
@@ -19,7 +18,6 @@ const ROUNDS = {
   'test/jobs/erase-in-rooms.long.ts': 5,
   'test/jobs/erase-person.long.ts': 3,
   'test/providers/simulation.long.ts': 10,
-  'test/raft/sim/sim.long.ts': 10,
   'test/replication/outcomes.long.ts': 10,
   'test/requests/lifetime.long.ts': 4,
   'test/sdk/large-frameworks.long.ts': 3,

@@ -1,6 +1,7 @@
 /** Runs a program of this repository and returns its output and exit code. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 
 export const ROOT = join(import.meta.dirname, '../..');
@@ -42,6 +43,18 @@ export function commandOf(file: string): [string, ...string[]] {
   if (path === CLI_SOURCE) return program ? [resolve(program)] : [process.execPath, CLI];
   const isServer = path === SERVER || path.endsWith('/src/main.ts');
   return [process.execPath, ...(isServer ? SERVER_FLAGS : []), path];
+}
+
+export const quoted = (words: readonly string[]): string =>
+  words.map((word) => `'${word}'`).join(' ');
+
+/** With the flags of a server, since it may start one. */
+export const FASTPACA = [process.execPath, ...SERVER_FLAGS, CLI];
+
+/** Puts the command `fastpaca` into a folder. */
+export function writeFastpaca(folder: string): void {
+  const script = `#!/bin/sh\nexec ${quoted(FASTPACA)} "$@"\n`;
+  writeFileSync(join(folder, 'fastpaca'), script, { mode: 0o755 });
 }
 
 export interface Ended {

@@ -6,8 +6,6 @@ export const TOOLS = '/opt/fastpaca-test-tools';
 const SYSTEM = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/usr/bin'];
 /** For programs in Go, such as helm, restic and tsc: a short life needs few garbage collections. */
 export const LAZY_GC = { GOGC: '400' };
-/** The same for Node, whose top compiler does not pay off either. */
-export const LAZY_NODE = ['--min-semi-space-size=32', '--max-opt=2'];
 
 /** Path of a program of the system, or of one in a conda-forge folder of install.sh. */
 export function tool(name: string, folder?: string): string {

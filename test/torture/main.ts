@@ -11,7 +11,7 @@ const program = new Command('npm run torture --')
 const given = program.parse().opts<{ minutes: string; seed: string; faults: string }>();
 const refuse = (problem: string): never => program.error(problem, { exitCode: 2 });
 const [minutes, seed] = [Number(given.minutes), Number(given.seed)];
-if (!(minutes > 0)) refuse(`--minutes must be a number above 0, not ${given.minutes}`);
+if (!(minutes >= 0)) refuse(`--minutes must be a number from 0 on, not ${given.minutes}`);
 if (!/^\d{1,6}$/.test(given.seed)) refuse(`--seed must have 1 to 6 digits, not ${given.seed}`);
 const faultOf = (name: string) =>
   FAULTS.find((kind) => kind === name) ?? refuse(`'${name}' is none of ${FAULTS.join(', ')}`);

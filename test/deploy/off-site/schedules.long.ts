@@ -14,13 +14,13 @@ import { after, before, test } from 'node:test';
 import { Authority } from '../../support/certificates.ts';
 import { freePort } from '../../support/ports.ts';
 import { ClusterProcesses, until } from '../../support/processes.ts';
-import { ROOT } from '../../support/programs.ts';
+import { quoted, ROOT } from '../../support/programs.ts';
 import { tool } from '../../support/tools.ts';
 import { backupPod, podEnv, render } from '../chart.ts';
 import { certificateNames } from '../kubernetes/documents.ts';
 import { allowedCalls, settingOf } from '../systemd.ts';
 import { quickKey } from './quick-key.ts';
-import { documented, quoted, Terminal, type Variables } from './terminal.ts';
+import { documented, Terminal, type Variables } from './terminal.ts';
 
 const KEY = 'the-key-of-the-operator';
 const DAY_MS = 86_400_000;

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { CLI, ROOT, SERVER_FLAGS } from '../../support/programs.ts';
+import { ROOT, writeFastpaca } from '../../support/programs.ts';
 import { LAZY_GC, tool } from '../../support/tools.ts';
 
 export type Variables = Readonly<Record<string, string>>;
@@ -20,18 +20,6 @@ export function documented(page: string, text: string): string {
   const blocks = readFileSync(join(ROOT, page), 'utf8').matchAll(/^ *```\w*\n(.*?)^ *```/gms);
   const found = [...blocks].map(([, block = '']) => block).find((block) => block.includes(text));
   return found ?? assert.fail(`${page} has no code block with ${text}`);
-}
-
-export const quoted = (words: readonly string[]): string =>
-  words.map((word) => `'${word}'`).join(' ');
-
-/** With the flags of a server, since it may start one. */
-export const FASTPACA = [process.execPath, ...SERVER_FLAGS, CLI];
-
-/** Puts the command `fastpaca` into a folder. */
-export function writeFastpaca(folder: string): void {
-  const script = `#!/bin/sh\nexec ${quoted(FASTPACA)} "$@"\n`;
-  writeFileSync(join(folder, 'fastpaca'), script, { mode: 0o755 });
 }
 
 export class Terminal {

@@ -19,6 +19,7 @@ test('fifty chunked bodies of 20 MiB are stored or refused, within the memory of
   const message = { role: 'user', parts: [{ type: 'image_url', image_url: { url } }] };
   const body = new Blob([JSON.stringify({ create: true, message })]);
 
+  let refusals = 0;
   const upload = async (id: string, isPersistent: boolean): Promise<void> => {
     const headers = { 'content-type': 'application/json', 'idempotency-key': id };
     const request = { method: 'POST', headers, body: body.stream(), duplex: 'half' } as const;
@@ -26,18 +27,20 @@ test('fifty chunked bodies of 20 MiB are stored or refused, within the memory of
     const answer = await fetch(`${node.url}/v1/contexts/${id}/messages`, request).catch(() => null);
     await answer?.arrayBuffer();
     const isRefused = answer === null || answer.status === 429;
+    if (isRefused) refusals++;
     if (isRefused && isPersistent) {
       await delay(1000 * Number(answer?.headers.get('retry-after') ?? 1));
       return upload(id, true);
     }
     if (!isRefused) assert.equal(answer.status, 201);
-    const { json } = await call(`${node.url}/v1/contexts/${id}`);
-    assert.equal(json['last_seq'], isRefused ? undefined : 1);
+    const { status, json } = await call(`${node.url}/v1/contexts/${id}`);
+    assert.deepEqual([status, json['last_seq']], isRefused ? [404, undefined] : [200, 1]);
   };
   // The last ones are refused most often.
   await Promise.all(
     Array.from({ length: 50 }, (_, i) => upload(`upload-${i}`, 50 - i <= PERSISTENT)),
   );
+  assert.ok(refusals > 0, 'the node had room for all uploads');
 
   const status = readFileSync(`/proc/${node.pid}/status`, 'utf8');
   const peakBytes = 1024 * Number(/^VmHWM:\s+(\d+)/m.exec(status)?.[1]);

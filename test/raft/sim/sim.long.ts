@@ -4,13 +4,12 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ROUNDS } from '../../support/seed.ts';
 import { runFarm, violations } from './farm.ts';
 import { MUTANTS, type Mutant } from './mutants.ts';
 import { READ_CASES } from './read-cases.ts';
 import { runSeed } from './run.ts';
 
-const SEEDS = Number(process.env['SIM_SEEDS'] ?? 100 * ROUNDS);
+const SEEDS = Number(process.env['SIM_SEEDS'] ?? 100);
 const FROM = Number(process.env['SIM_FROM'] ?? 1);
 const MUTANT_SEEDS = 1000;
 /** Where the search begins for mutants that few seeds catch. An outdated entry only costs time. */

@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { LAZY_NODE } from '../../support/tools.ts';
+import { TEST_FLAGS } from '../../support/programs.ts';
 import { app, url } from '../setup.ts';
 
 const PROGRAM = `
@@ -40,7 +40,7 @@ export async function node(...args: string[]): Promise<string> {
   const fail = (error: { stdout: string; stderr: string }): never =>
     assert.fail(error.stdout + error.stderr);
   return (
-    await promisify(execFile)(process.execPath, [...LAZY_NODE, ...args], { cwd: app }).catch(fail)
+    await promisify(execFile)(process.execPath, [...TEST_FLAGS, ...args], { cwd: app }).catch(fail)
   ).stdout;
 }
 
