@@ -33,9 +33,11 @@ describe('a node limited to 256 open files', () => {
 
   test('more idle connections than file descriptors block neither clients nor LevelDB', async () => {
     for (let i = 0; i < 600; i++) await connect();
-    const { status, text } = await call(`${node.url}/metrics`);
-    const openFiles = Number(/^process_open_fds (\d+)$/m.exec(text)?.[1]);
-    assert.equal(status, 200);
+    // `call` would reuse its idle connection, which the node may be closing just now to make room.
+    const client = (await connect()).send(get('/metrics', 'Connection: close\r\n'));
+    await client.closed();
+    const openFiles = Number(/^process_open_fds (\d+)$/m.exec(client.text)?.[1]);
+    assert.deepEqual(client.statuses, [200]);
     assert.ok(openFiles <= FILES_MAX - 32, `${openFiles} open files`);
     const log = await node.log();
     assert.match(log, /"type":"open_files_low","limit":256/);
