@@ -5,7 +5,7 @@ import type { Version } from './results.ts';
 import { shardsOf } from './shards.ts';
 
 /** The steps outside the fixed set form so many shares. */
-export const SHARES = 6;
+export const SHARES = 8;
 
 export interface Choice {
   readonly steps: readonly string[];
