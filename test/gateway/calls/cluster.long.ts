@@ -242,9 +242,10 @@ test('a caller without write changes no stored message and no setting', async ()
   for (const changed of [
     [{ ...system, content: 'Other' }, user('Q3')],
     [system, user('Q'), answer, user('Edited')],
-    [user('Another'), { ...answer, content: 'history' }, user('Q3')],
   ])
     assert.equal((await turn(changed)).status, 403);
+  const another = [user('Another'), { ...answer, content: 'history' }, user('Q3')];
+  assert.equal((await turn(another, { 'fastpaca-history': 'whole' })).status, 403);
 
   const tooLong = (seen: Seen) => json(seen, { error: 'maximum context length is 4000' }, 400);
   model.next.push(tooLong);
