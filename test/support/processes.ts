@@ -60,7 +60,9 @@ export async function until(what: string, condition: () => boolean | Promise<boo
     const began = Date.now();
     if (await condition()) return;
     if (Date.now() > first + ms) throw new Error(`timed out after ${ms} ms waiting for: ${what}${state === undefined ? '' : `\n${await state()}`}`);
-    await new Promise((resolve) => setTimeout(resolve, Math.min(20 + 4 * (Date.now() - began) + (began - first) / 10, POLL_MS_MAX)));
+    const costMs = Date.now() - began;
+    const waitedMs = began - first;
+    await new Promise((resolve) => setTimeout(resolve, Math.min(20 + 4 * costMs + waitedMs / 10, POLL_MS_MAX)));
   }
 }
 
