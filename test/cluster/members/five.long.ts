@@ -189,7 +189,6 @@ describe('five nodes', () => {
     writing = false;
     await Promise.all(writers);
     assert.deepEqual(failures, []);
-    await leaving.startReady();
   });
 });
 
