@@ -50,7 +50,7 @@ describe('a clock that jumps', () => {
     // Once these are gone, every leader has looked at those above too.
     const brief = ids('brief', 'upper');
     await each(brief, async (id) => assert.equal((await ask(id, 'PUT', '', { ttl_seconds: 1 })).status, 201));
-    await each(brief, (id) => until(`${id} to end`, async () => (await ask(id, 'GET')).status === 404));
+    for (const id of brief) await until(`${id} to end`, async () => (await ask(id, 'GET')).status === 404);
     await each(contexts, async (id) => {
       assert.equal((await ask(id, 'PUT', '', { metadata: { seen: true } })).status, 200);
       const { status, json } = await ask(id, 'GET');
@@ -62,6 +62,6 @@ describe('a clock that jumps', () => {
   test('back does not extend a claim', async () => {
     await clock.jump(cluster.node(1), -TWO_DAYS);
     await each(contexts, async (id) => assert.equal((await ask(id, 'POST', '/compact/claim', { ttl_seconds: 1, claim: claims.get(id) })).status, 200));
-    await each(contexts, (id) => until(`another worker to get the claim of ${id}`, async () => (await ask(id, 'POST', '/compact/claim', { ttl_seconds: 600 })).status === 200, 20_000));
+    for (const id of contexts) await until(`another worker to get the claim of ${id}`, async () => (await ask(id, 'POST', '/compact/claim', { ttl_seconds: 600 })).status === 200, 20_000);
   });
 });
