@@ -176,9 +176,10 @@ test('acknowledged messages survive power loss', async (t) => {
   const writers = ids.map((id) => new Writer(id));
   for (const round of SMALL_ROUNDS) await survive(site, writers, round);
   // A timer compacts the logs, so a fast machine needs more appends.
-  for (let appends = 500; !(await hasCompactedLog(site.node, ids)); appends *= 2) {
+  for (let appends = 500; ; appends *= 2) {
     assert.ok(appends <= ROUND_APPENDS_MAX, 'no log was compacted');
     await survive(site, writers, { characters: 32_000, appends });
+    if (await hasCompactedLog(site.node, ids)) break;
   }
   await survive(site, writers, { characters: 32_000, awaitsTable: true, appends: 0 });
 });
