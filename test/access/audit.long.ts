@@ -5,7 +5,7 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { call, until } from '../support/processes.ts';
-import { execute } from '../support/programs.ts';
+import { execute, SERVER } from '../support/programs.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
 import { bearer, GuardedCluster, keyOf, OPERATOR, said } from './setup.ts';
 import { newDirectory } from '../storage/stores.ts';
@@ -206,7 +206,7 @@ test('--check refuses the paths that stop a start, and creates nothing', async (
   fs.symlinkSync('absent/audit.jsonl', join(cwd, 'link.jsonl'));
   const check = (path: string) => {
     const env = { FASTPACA_AUDIT: path, FASTPACA_RAFT_DATA_DIR: 'new/data' };
-    return execute('src/main.ts', ['--check'], { cwd, env });
+    return execute(SERVER, ['--check'], { cwd, env });
   };
   for (const path of ['absent/a.jsonl', cwd, 'plain/a.jsonl', 'link.jsonl', 'new/data', 'logs/']) {
     const { code, err } = await check(path);
