@@ -10,11 +10,11 @@ import { groupOf } from '../../src/base/context-id.ts';
 import { Space, STATE_PREFIX_BYTES, TABLES, tableRange } from '../../src/storage/disk-format.ts';
 import { PostgresServer } from '../support/postgres/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { CLI } from '../support/programs.ts';
 import { buildWrongClock } from '../support/machine/wrong-clock.ts';
 
 const HOUR = 3600;
 const WAIT_MS = 60_000;
-const CLI = join(import.meta.dirname, '../../cli/src/main.ts');
 /** Without repetitions, which LevelDB would compress. */
 const SECRET = 'QZ7XK2WJ9VH4';
 const ASKED = 'M8YP3GB6TF5R';
