@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import { call, startCluster, until } from '../support/processes.ts';
 import type { NodeProcess } from '../support/processes.ts';
-import { execute } from '../support/programs.ts';
+import { execute, SERVER } from '../support/programs.ts';
 import type { Ended } from '../support/programs.ts';
 
 const CONTEXTS = Array.from({ length: 24 }, (_, i) => `restore-${i}`);
@@ -20,7 +20,7 @@ describe('a cluster restored from one directory', () => {
   /** Of node 3, stopped cleanly, before the last round of appends. */
   let stopped = '';
 
-  const restore = (directory: string): Promise<Ended> => execute('src/main.ts', ['--restore', directory], { cwd: cluster.dir, env: {} });
+  const restore = (directory: string): Promise<Ended> => execute(SERVER, ['--restore', directory], { cwd: cluster.dir, env: {} });
 
   async function append(node: NodeProcess, text: string): Promise<void> {
     for (const id of CONTEXTS) {
