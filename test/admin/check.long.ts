@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { Authority } from '../support/certificates.ts';
 import { startCluster } from '../support/processes.ts';
-import { execute, ROOT } from '../support/programs.ts';
+import { execute, ROOT, SERVER } from '../support/programs.ts';
 import type { Ended } from '../support/programs.ts';
 import { newDirectory } from '../storage/stores.ts';
 
-const server = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('src/main.ts', args, { cwd: directory, env });
+const server = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute(SERVER, args, { cwd: directory, env });
 
 const isProgram = Boolean(process.env['TEST_PROGRAM']);
 const directory = newDirectory();
