@@ -13,6 +13,7 @@ import { commandOf, execute } from '../support/programs.ts';
 
 const KEY = 'abcdefghij0123456789';
 const WITH_KEY = { authorization: `Bearer ${KEY}` };
+const ECHO_ROW = 'Upstream echo answers, and lists 1 model: echo (4,096 tokens)';
 const FASTPACA = commandOf('cli/fastpaca.js');
 const env = {
   PATH: process.env['PATH'] ?? '',
@@ -68,20 +69,29 @@ test('a terminal shows the addresses and no log, and Ctrl-C stops the node', asy
   assert.deepEqual(await closed, [0, null]);
 });
 
-test('--cluster runs three nodes with the settings of .env, and stops them', async (t) => {
+test('--cluster runs three nodes with echo and the settings of .env, and stops them', async (t) => {
   const [cwd, port] = [newFolder(), await freePort(3)];
   writeFileSync(
     join(cwd, '.env'),
     `FASTPACA_API_KEY=${KEY}\nFASTPACA_NODE_NAME=single\nDATABASE_URL=a\n`,
   );
-  const words = [...FASTPACA, 'start', '--cluster', `--port=${port}`];
-  words.push('--upstream', 'http://127.0.0.1:1/v1');
-  const { child, closed, output } = await launch(t, words, { cwd, awaited: `:${port}/console/` });
+  const words = [...FASTPACA, 'start', '--cluster', `--port=${port}`, '--upstream', 'echo'];
+  const { child, closed, output } = await launch(t, words, { cwd, awaited: ECHO_ROW });
+  assert.ok(output().includes(`:${port}/console/`), output());
   assert.match(output(), /DATABASE_URL is ignored/);
   const at = (node: number): string => `http://127.0.0.1:${port + node}/v1/contexts/chat`;
   await call(at(0), 'PUT', {}, WITH_KEY);
   assert.equal((await call(at(1))).status, 401);
   assert.equal((await call(at(2), 'GET', undefined, WITH_KEY)).status, 200);
+  const ask = (node: number, input: string) =>
+    call(
+      `http://127.0.0.1:${port + node}/v1/contexts/c/responses`,
+      'POST',
+      { model: 'm', input },
+      WITH_KEY,
+    );
+  await ask(0, 'My dog is called Rex.');
+  assert.match((await ask(2, 'What is my dog called?')).text, /3 messages.*Rex/);
   const jobs = await call(`http://127.0.0.1:${port}/v1/cluster/jobs`, 'GET', undefined, WITH_KEY);
   assert.match(jobs.text, /"summaries","node":"node-1","state":"ok"/);
   assert.ok(existsSync(join(cwd, 'data/cluster/node-3/db')));
@@ -92,8 +102,15 @@ test('--cluster runs three nodes with the settings of .env, and stops them', asy
 
 test('a signal that a launcher repeats does not kill the nodes', async (t) => {
   const [cwd, port] = [newFolder(), await freePort()];
-  const words = [...FASTPACA, 'start', '--cluster', '--nodes=1', `--port=${port}`];
-  const { child, closed } = await launch(t, words, { cwd, awaited: `:${port}/console/` });
+  const words = [
+    ...FASTPACA,
+    'start',
+    '--cluster',
+    '--nodes=1',
+    `--port=${port}`,
+    '--upstream=echo',
+  ];
+  const { child, closed } = await launch(t, words, { cwd, awaited: ECHO_ROW });
   // Two of a kind could arrive as one.
   for (const signal of ['SIGINT', 'SIGTERM'] as const) child.kill(signal);
   assert.deepEqual(await closed, [0, null]);

@@ -11,11 +11,9 @@ import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import { commandOf } from '../support/programs.ts';
 
-const ECHO_ROW = /Upstream echo answers, and lists 1 model: echo \(4,096 tokens\)/;
-
 /** Runs `fastpaca start` with these options. */
 async function start(t: TestContext, options: string[]) {
-  const [cwd, port] = [newDirectory(), await freePort(3)];
+  const [cwd, port] = [newDirectory(), await freePort()];
   const [command, ...args] = [...commandOf('cli/fastpaca.js'), 'start', `--port=${port}`];
   const env = { FASTPACA_HOST: '127.0.0.1', FASTPACA_BALLAST_BYTES: '0' };
   const child = spawn(command, [...args, ...options], { cwd, env });
@@ -31,11 +29,10 @@ async function start(t: TestContext, options: string[]) {
     assert.match(text, awaited);
     return text;
   };
-  return { port, shows };
+  return { shows };
 }
 
-test('the banner names echo and its size, or says that there is no upstream', async (t) => {
-  await (await start(t, ['--pretty', '--upstream', 'echo'])).shows(ECHO_ROW);
+test('the banner says that there is no upstream', async (t) => {
   await (await start(t, ['--pretty'])).shows(/Upstream none: .*--upstream echo/);
 });
 
@@ -44,7 +41,7 @@ test('the banner has a row for each upstream', async (t) => {
   await shows(/Upstream echo answers.*\n {2}Upstream echo \(Anthropic's API\) answers.*\n\n/);
 });
 
-test('the banner says where the messages go for their vectors', async (t) => {
+test('the banner names echo and its size, and says where the messages go for their vectors', async (t) => {
   const archive = [
     '--archiver-enabled',
     `--database-url=postgres://127.0.0.1:${await freePort()}/x`,
@@ -55,16 +52,8 @@ test('the banner says where the messages go for their vectors', async (t) => {
     '--embedding-model=m',
     ...archive,
   ]);
+  await shows(/Upstream echo answers, and lists 1 model: echo \(4,096 tokens\)/);
   await shows(/Recall {3}by meaning: messages go to m at echo\n/);
-});
-
-test('a local cluster names echo, and its nodes continue one conversation', async (t) => {
-  const { port, shows } = await start(t, ['--cluster', '--upstream', 'echo']);
-  await shows(ECHO_ROW);
-  const ask = (node: number, input: string) =>
-    call(`http://127.0.0.1:${port + node}/v1/contexts/c/responses`, 'POST', { model: 'm', input });
-  await ask(0, 'My dog is called Rex.');
-  assert.match((await ask(2, 'What is my dog called?')).text, /3 messages.*Rex/);
 });
 
 test('the start does not wait for the upstream, and a long list is shown briefly', async (t) => {
