@@ -122,7 +122,8 @@ async function driverConnects(connectionString: string): Promise<boolean> {
 for (const ssl of [true, false]) {
   test(`the archive connects like psql to a server with ssl=${ssl}`, async (t) => {
     const bin = dirname(tool('psql', 'newest'));
-    const postgres = await startTlsPostgres({ bin, ssl });
+    // By default, both clients hash the password 4,096 times for each login.
+    const postgres = await startTlsPostgres({ bin, ssl, more: ['scram_iterations=1'] });
     t.after(() => postgres.remove());
     await writeFiles(postgres);
     const counts: Record<string, number> = {};

@@ -32,7 +32,8 @@ export type TlsPostgres = Awaited<ReturnType<typeof startTlsPostgres>>;
 export async function startTlsPostgres({
   bin,
   ssl = true,
-}: { readonly bin?: string; readonly ssl?: boolean } = {}) {
+  more = [],
+}: { readonly bin?: string; readonly ssl?: boolean; readonly more?: readonly string[] } = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-tls-'));
   const [authority, other] = await Promise.all([
     Authority.create(dir, 'ca'),
@@ -69,6 +70,7 @@ export async function startTlsPostgres({
     `ssl_ca_file=${authority.cert}`,
     `hba_file=${dir}/hba`,
     `unix_socket_directories=${sockets}`,
+    ...more,
   ];
   const server = await PostgresServer.start({ bin, settings });
   await server.query(
