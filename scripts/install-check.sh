@@ -53,6 +53,8 @@ prepare_downloads() {
     git init --quiet --bare --initial-branch main "$downloads/repository.git"
     "${git[@]}" add --all
     "${git[@]}" -c user.name=test -c user.email=test@example.com commit --no-gpg-sign -qm test
+    # Else each clone would compress all files again, and search them for deltas.
+    "${git[@]}" repack -adq --window=0
   fi
   cp test/install/first-window.sh "$downloads"
   for name in bash curl python3.15 sleep; do
