@@ -16,7 +16,7 @@ NOTE = r"\[Not saved: about \d+ characters, too large to store\.\]"
 
 
 def new_session() -> FastpacaSession:
-    """On a busy machine, counting the tokens of 34 MiB takes longer than the default timeout."""
+    """On a busy machine, counting the tokens of 18 MiB takes longer than the default timeout."""
     return FastpacaSession(AsyncClient(timeout=60).context(new_id()))
 
 
@@ -37,9 +37,10 @@ class OversizeTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_the_report_names_the_limit_of_the_body_if_the_parts_exceed_it_together(self) -> None:
         session = new_session()
-        item: Any = {"type": "function_call_output", "call_id": "c", "output": "word    " * 131_072 * 17}
+        outputs = ("word    " * 131_072 * mebibytes for mebibytes in (31, 18))
+        items: list[Any] = [{"type": "function_call_output", "call_id": "c", "output": each} for each in outputs]
         with self.assertLogs("fastpaca", "ERROR") as logs:
-            await session.add_items([item] * 3)
+            await session.add_items(items)
         self.assertRegex(logs.output[0], "body.*50331648 bytes")
 
     def test_a_note_has_the_form_of_the_value_that_it_replaces(self) -> None:
