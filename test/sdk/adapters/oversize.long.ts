@@ -116,7 +116,7 @@ for (const [name, write] of Object.entries(WRITERS)) {
 
 test('the report names the limit of the body if the parts exceed it together', async () => {
   const [chat, errors] = [client.context('together'), [] as Error[]];
-  const parts = Array.from({ length: 3 }, () => ({ type: 'text', text: words(17) }));
+  const parts = [31, 18].map((size) => ({ type: 'text', text: words(size) }));
   await saveRest(
     [{ role: 'user', parts }],
     (messages) => chat.append(messages),
