@@ -1,7 +1,8 @@
-/** The page of the cluster: what it says of four nodes while they are drained, lead other groups, and are killed. */
+/** The page of the cluster: what it says of four nodes while they are drained, lead other groups, and are killed. The lists of accounts use these nodes first. */
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
+import { ACCOUNTS_ENV, describeAccounts } from './accounts.ts';
 import { ConsoleBrowser, PHONE } from './setup.ts';
 
 const DISK = { state: 'ok', used_bytes: 0, free_bytes: 3e8 };
@@ -38,8 +39,10 @@ const FINDINGS: readonly (readonly [cluster: object, ...sentences: string[]])[] 
 ];
 
 // A drain needs three other nodes.
-const browser = await ConsoleBrowser.start(4);
+const browser = await ConsoleBrowser.start(4, ACCOUNTS_ENV);
 after(() => browser.stop());
+
+describeAccounts(browser);
 
 describe('the cluster page', () => {
   const answer = async (page: Page, action: string): Promise<void> => page.getByRole('dialog').getByRole('button', { name: action }).click();
