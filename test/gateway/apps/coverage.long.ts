@@ -1,12 +1,12 @@
 /** The scope, the limit and the bill of applications, by every route of one real node. */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DAY_MS } from '../../../src/base/time.ts';
 import { bearer, OPERATOR } from '../../access/setup.ts';
+import { run } from '../../cli/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
 import { json, say, startModel } from '../../support/model/index.ts';
 import { call, ClusterProcesses } from '../../support/processes.ts';
@@ -79,13 +79,8 @@ async function restart(): Promise<void> {
   await cluster.ready();
 }
 
-function cli(...args: string[]) {
-  const variables = { ...process.env, FASTPACA_URL: node.url, FASTPACA_API_KEY: OPERATOR };
-  return spawnSync(process.execPath, ['cli/fastpaca.js', ...args], {
-    env: variables,
-    encoding: 'utf8',
-  });
-}
+const cli = (...args: string[]) =>
+  run(args, { FASTPACA_URL: node.url, FASTPACA_API_KEY: OPERATOR });
 
 test('every route gives a conversation the retention of its application, or of *', async () => {
   const ofShop = { metadata: { app: 'shop' } };
@@ -131,7 +126,7 @@ test('an import keeps only a marked conversation forever', async () => {
     { id: 'kept', kept_forever: true, ...record },
   ];
   await writeFile(file, records.map((each) => JSON.stringify(each)).join('\n'));
-  assert.equal(cli('import', file).status, 0);
+  assert.equal((await cli('import', file)).code, 0);
   assert.deepEqual([await ttlOf('imported'), await ttlOf('kept')], [9000, null]);
 });
 
@@ -166,13 +161,23 @@ test('the call that reaches the limit is the last, and the row of the bill has t
 });
 
 test('under a limit, a model without a price is named in any tenant', async () => {
-  assert.equal(cli('doctor').stdout.includes('daily limit'), false);
+  assert.equal((await cli('doctor')).out.includes('daily limit'), false);
   assert.equal(await askSilent('bot', { model: 'prod-eu' }, { 'fastpaca-tenant': 'acme' }), 200);
-  const { status, stdout } = cli('doctor');
-  assert.match(stdout, /limit of bot in the tenant acme counts its calls of prod-eu/);
-  assert.equal(status, 1);
+  const { code, out } = await cli('doctor');
+  assert.match(out, /limit of bot in the tenant acme counts its calls of prod-eu/);
+  assert.equal(code, 1);
   const { text } = await call(`${node.url}/metrics`, 'GET', undefined, bearer(OPERATOR));
   assert.match(text, /^fastpaca_limit_unpriced_calls_total 1$/m);
+});
+
+test('calls without usage count by their tokens', async () => {
+  assert.deepEqual(
+    [await askSilent('silent', {}), await askSilent('silent', { store: false })],
+    [200, 200],
+  );
+  assert.equal(await askSilent('silent', {}), 429);
+  const total = { input_tokens: 0, priced_usd: 0, unmeasured_calls: 2 };
+  assert.partialDeepStrictEqual(await listed('silent'), { total });
 });
 
 test("a tenant's limit sums all its base URLs, also after a restart", async () => {
@@ -203,7 +208,11 @@ test("a tenant's limit sums all its base URLs, also after a restart", async () =
     }
   }
   assert.equal((await ask('', { 'fastpaca-tenant': 'other' })).status, 200);
-  assert.match(cli('doctor').stdout, /limit of the tenant team counts its calls of new-model/);
+  assert.match((await cli('doctor')).out, /limit of the tenant team counts its calls of new-model/);
+});
+
+test('calls without usage still count after those restarts', async () => {
+  assert.equal(await askSilent('silent', {}), 429);
 });
 
 test('a forwarded stream keeps the counts that its last event repeats as zeros', async () => {
@@ -224,16 +233,4 @@ test('the tools of a call without usage count too', async () => {
   const tools = [{ type: 'function', function: { name: 'f', description: ' the'.repeat(12_000) } }];
   const ask = (text: string) => askSilent('tooled', { tools, messages: [user(text)] });
   assert.deepEqual([await ask('One'), await ask('Two'), await ask('Three')], [200, 200, 429]);
-});
-
-test('calls without usage count by their tokens, also after a restart', async () => {
-  assert.deepEqual(
-    [await askSilent('silent', {}), await askSilent('silent', { store: false })],
-    [200, 200],
-  );
-  assert.equal(await askSilent('silent', {}), 429);
-  const total = { input_tokens: 0, priced_usd: 0, unmeasured_calls: 2 };
-  assert.partialDeepStrictEqual(await listed('silent'), { total });
-  await restart();
-  assert.equal(await askSilent('silent', {}), 429);
 });
