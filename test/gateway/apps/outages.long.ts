@@ -1,4 +1,4 @@
-/** `if_store_fails: "answer"` on real nodes: without a quorum, within a stream, and on a full disk. */
+/** `if_store_fails` on real nodes: beside a frozen one, without a quorum, and on a full disk. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFile, rm, writeFile } from 'node:fs/promises';
@@ -87,6 +87,15 @@ async function askInEachWay({ url }: NodeProcess): Promise<void> {
   }
 }
 
+/** Returns the refusal's text. */
+async function assertRefusedUnpaid(node: NodeProcess): Promise<string> {
+  const question = 'What is my balance?';
+  const { status, text } = await ask(node, 'bank', [question]);
+  assert.equal(status, 503, text);
+  assert.ok(!model.seen.some((seen) => seen.text.includes(question)), 'the model was called');
+  return text;
+}
+
 async function metric({ url }: NodeProcess, name: string): Promise<number> {
   const { text } = await call(`${url}/metrics`, 'GET', undefined, bearer(OPERATOR));
   return Number(new RegExp(`^fastpaca_${name} (.*)`, 'm').exec(text)?.[1]);
@@ -146,6 +155,25 @@ async function beginStream(node: NodeProcess, app: string) {
 test('without a quorum chats go on, and afterwards the store has their bills and histories', async (t) => {
   const cluster = await startCluster(3, env, t);
   const [node, others] = [cluster.node(0), cluster.nodes.slice(1)];
+  await t.test('a frozen node fails no call at any URL', async () => {
+    process.kill(cluster.node(2).pid, 'SIGSTOP');
+    const body = { model: 'gpt-4o', messages: messagesOf(['Where is my order?']) };
+    const askAt = (base: string, headers = {}) =>
+      call(`${node.url}/v1/${base}/chat/completions`, 'POST', body, {
+        ...bearer(OPERATOR),
+        ...headers,
+      });
+    const calls = Array.from({ length: 12 }, (_, i) => [
+      askAt('apps/bank'),
+      askAt(`contexts/turn-${i}`),
+      askAt(`contexts/title-${i}`, { 'fastpaca-task': 'title' }),
+    ]).flat();
+    for (const { status, text } of await Promise.all(calls)) assert.equal(status, 200, text);
+    assert.equal(model.seen.length, calls.length);
+    const { json: bill } = await api(node, 'costs');
+    assert.partialDeepStrictEqual(bill, { total: { calls: calls.length } });
+  });
+
   const history: string[] = [];
   await goOn(node, history, 'before');
   const endStream = await beginStream(node, 'stream');
@@ -165,14 +193,14 @@ test('without a quorum chats go on, and afterwards the store has their bills and
   );
   assert.equal(textsOf(model.seen.at(-1)?.body['messages']).at(-1), 'Message 40');
 
-  const refused = await Promise.all([
-    ask(node, 'bank', ['Hello']),
+  const [, ...refused] = await Promise.all([
+    assertRefusedUnpaid(node),
     api(node, 'contexts/c/chat/completions', 'POST', { messages: messagesOf(['Hello']) }),
     call(`${node.url}/v1/apps/shop/chat/completions`, 'POST', {}, bearer(keyOf('reader'))),
   ]);
   assert.deepEqual(
     refused.map(({ status }) => status),
-    [503, 503, 403],
+    [503, 403],
   );
 
   for (const other of others) other.start();
@@ -208,20 +236,25 @@ test('without a quorum chats go on, and afterwards the store has their bills and
 
 for (const limits of [['SOFT'], ['SOFT', 'HARD']]) {
   test(`below the ${limits.at(-1)} limit of the disk calls are answered, and billed despite a crash`, async (t) => {
-    const cluster = await ClusterProcesses.start(1, env);
+    const cluster = await ClusterProcesses.create(1, env);
     t.after(() => cluster.stop());
     const node = cluster.node(0);
-    await node.kill('SIGTERM');
+    const isFull = limits.includes('HARD');
+    if (isFull) {
+      await node.startReady();
+      await node.kill('SIGTERM');
+    }
     node.start(
       Object.fromEntries(
         limits.map((limit, i) => [`FASTPACA_DISK_${limit}_FREE_BYTES`, `${2 ** (41 - i)}`]),
       ),
     );
-    const state = limits.includes('HARD') ? '"read_only"' : '"ready"';
+    const state = isFull ? '"read_only"' : '"ready"';
     await until(state, async () => (await node.readiness()).text.includes(state));
     await askInEachWay(node);
     assert.equal(await metric(node, 'calls_not_stored_total'), 12);
-    assert.equal((await ask(node, 'bank', ['Hello'])).status, 503);
+    const refusal = await assertRefusedUnpaid(node);
+    if (!isFull) assert.match(refusal, /read_only/);
     const doctor = await run(['doctor'], { FASTPACA_URL: node.url, FASTPACA_API_KEY: OPERATOR });
     assert.match(doctor.out, /^The disk of \S+ is (low|full)/);
     assert.equal(doctor.code, 1);

@@ -102,7 +102,6 @@ const PARTS: Readonly<Record<string, Part>> = {
       'gateway/calls/bounds',
       'gateway/calls/cluster',
       'gateway/calls/odd-values',
-      'gateway/calls/outages',
       'gateway/calls/quiet-streams',
       'gateway/calls/refusals',
       'gateway/claude/rare-cuts',
