@@ -149,7 +149,8 @@ test('a command of many steps leaves the main thread only if they take long', as
 });
 
 describe('a small command over large messages', () => {
-  const count = 40;
+  // A few more than the copies that may wait for the disk.
+  const count = UNWRITTEN_BYTES_MAX / MESSAGE_BYTES + 4;
   const storedBytes = count * MESSAGE_BYTES;
   const messages = (content: string) =>
     times(count, (i) => ({ ...user(text(content)), id: `m${i}`, author: 'ada', token_count: 1 }));
