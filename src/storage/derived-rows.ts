@@ -258,6 +258,8 @@ export class DerivedStore {
   readonly #stores: ReadonlyMap<GroupId, GroupStore>;
   /** Groups with rows on disk. null: their replica was gone at the start. */
   readonly #groups = new Map<GroupId, DerivedRows | null>();
+  /** The disk had no derived row at the start, not even one whose seal is gone. */
+  #beganEmpty = false;
 
   constructor(db: Database, writer: DurableWriter, stores: ReadonlyMap<GroupId, GroupStore>) {
     this.#disk = { db, writer, records: new WeakMap() };
@@ -273,6 +275,12 @@ export class DerivedStore {
       await rows?.load().catch(() => rows.discard());
     };
     await Promise.all(Array.from({ length: groupCount }, loadGroup));
+    if (this.#groups.size > 0) return;
+    const all = { gte: Uint8Array.of(Space.derived), lt: Uint8Array.of(Space.derived + 1) };
+    this.#beganEmpty = await firstOf(this.#disk.db.keys(all), 1).then(
+      (keys) => keys.length === 0,
+      () => false,
+    );
   }
 
   /** The group's derived rows; null unless they are valid. */
@@ -288,6 +296,13 @@ export class DerivedStore {
 
   /** Deletes the group's rows, and returns empty ones if it has a replica. One at a time. */
   async reset(group: GroupId): Promise<DerivedRows | null> {
+    if (!this.#beganEmpty || this.#groups.has(group)) await this.#delete(group);
+    const store = this.#stores.get(group);
+    if (store !== undefined) this.#groups.set(group, new DerivedRows(this.#disk, store));
+    return this.of(group);
+  }
+
+  async #delete(group: GroupId): Promise<void> {
     const { db, writer } = this.#disk;
     this.#groups.get(group)?.discard();
     const seal = sealKey(group);
@@ -301,9 +316,6 @@ export class DerivedStore {
       gt = last;
     }
     this.#groups.delete(group);
-    const store = this.#stores.get(group);
-    if (store !== undefined) this.#groups.set(group, new DerivedRows(this.#disk, store));
-    return this.of(group);
   }
 
   /** Flags the contexts that a change touches. Call it for each change that is added to a batch. */

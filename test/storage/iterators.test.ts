@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { firstOf, openDatabase, type Database } from '../../src/storage/database.ts';
+import { Database, firstOf, openDatabase } from '../../src/storage/database.ts';
+import { sealKey } from '../../src/storage/derived-rows.ts';
 import { Storage } from '../../src/storage/index.ts';
-import { confOf, newDirectory } from './stores.ts';
+import { confOf, newDirectory, withRows } from './stores.ts';
 
 const NAMES = ['a', 'b', 'c', 'd'];
 const RANGE = { gte: Buffer.from('a'), lt: Buffer.from('z') };
@@ -59,4 +60,22 @@ test('derived rows are read by their names, in any order', async () => {
     ['ed', undefined, 'eb', undefined, 'ebb', undefined],
   );
   await storage.close();
+});
+
+test('a reset scans no new store, and deletes derived rows even if their seal is gone', async (t) => {
+  const directory = newDirectory();
+  const row = new Map([['e', Buffer.of(1)]]);
+  const first = await Storage.open(directory);
+  await first.createGroups([{ group: 0, replica: 1, conf: confOf([1]), index: 1, term: 1 }]);
+  const { mock } = t.mock.method(Database.prototype, 'keys');
+  await first.derived.reset(0);
+  assert.equal(mock.callCount(), 0);
+  await first.derived.of(0)?.write(row);
+  assert.deepEqual(await (await first.derived.reset(0))?.getMany(['e']), [undefined]);
+  await first.derived.of(0)?.write(row);
+  await first.close();
+  await withRows(directory, (db) => db.del(sealKey(0)));
+  const second = await Storage.open(directory);
+  assert.deepEqual(await (await second.derived.reset(0))?.getMany(['e']), [undefined]);
+  await second.close();
 });
