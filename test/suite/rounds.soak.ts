@@ -1,4 +1,4 @@
-/** The tests that repeat one case, with more rounds than `.ci/run` gives them. */
+/** The tests that repeat one case, with more rounds or writes than `.ci/run` gives them. */
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -8,10 +8,14 @@ import { ROOT } from '../support/programs.ts';
 /** TEST_ROUNDS of each step. */
 const ROUNDS = {
   short: 35,
+  'test/admin/backup.long.ts': 100,
+  'test/admin/backup-archive.long.ts': 100,
   'test/archiver/edits.long.ts': 5,
+  'test/cluster/members/membership.long.ts': 5,
   'test/contexts/edits.long.ts': 10,
   'test/contexts/histories.long.ts': 10,
   'test/contexts/released.long.ts': 10,
+  'test/deploy/off-site/drill.long.ts': 10,
   'test/gateway/omit/refusals.long.ts': 10,
   'test/gateway/rooms/random-turns.long.ts': 10,
   'test/http/overload/large-uploads.long.ts': 10,
@@ -19,11 +23,13 @@ const ROUNDS = {
   'test/jobs/erase-person.long.ts': 3,
   'test/providers/simulation.long.ts': 10,
   'test/replication/outcomes.long.ts': 10,
+  'test/replication/stall.long.ts': 100,
   'test/requests/lifetime.long.ts': 4,
   'test/sdk/large-frameworks.long.ts': 3,
   'test/sdk/sdk.long.ts': 3,
   'test/service/archived.long.ts': 3,
   'test/service/cold/same-answers.long.ts': 3,
+  'test/storage/space.long.ts': 100,
   'test/torture/small-disk.long.ts': 10,
 };
 // With it, a step would run no test.

@@ -6,9 +6,10 @@ import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { call } from './processes.ts';
 import { textsOf } from './retrying.ts';
+import { ROUNDS } from './seed.ts';
 
-/** Between two calls of a loop, so that the load does not grow with the speed of the machine. */
-const PAUSE_MS = 100;
+/** Between two calls of a loop, so that the load does not grow with the speed of the machine. More rounds make it denser. */
+const PAUSE_MS = 100 / ROUNDS;
 
 interface Written {
   readonly id: string;

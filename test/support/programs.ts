@@ -22,6 +22,7 @@ export const TEST_FLAGS = [
   // A full collection marks all that the process has loaded. By default, buffers cause many.
   '--external-memory-accounted-in-global-limit',
   '--initial-old-space-size=256',
+  '--heap-growing-percent=100',
   '--single-threaded-gc',
   '--no-flush-bytecode',
 ];

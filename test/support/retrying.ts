@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { type Answer, call } from './processes.ts';
+import { ROUNDS } from './seed.ts';
 
 /** A request is given up after this long. */
 const GIVE_UP_MS = 30_000;
@@ -76,10 +77,10 @@ export class Writers {
   private stopped = false;
   private readonly running: Promise<void>[];
 
-  /** The contexts must exist. `pauseMs` between two requests of one writer. */
+  /** The contexts must exist. `pauseMs` between two requests of one writer; more rounds shorten it. */
   constructor(urls: readonly string[], contexts: readonly string[], pauseMs = 0) {
     this.clients = contexts.map((_, i) => new RetryingClient(urls, i));
-    this.running = contexts.map((id, i) => this.write(id, this.clients[i] ?? new RetryingClient(urls), pauseMs));
+    this.running = contexts.map((id, i) => this.write(id, this.clients[i] ?? new RetryingClient(urls), pauseMs / ROUNDS));
   }
 
   async stop(): Promise<void> {
