@@ -1,6 +1,6 @@
 /**
  * The largest commands that a node with default limits puts into its log. `npm run bench -- stalls`
- * measures their CPU time, and test/contexts/largest-commands.test.ts counts the rows that they
+ * measures their CPU time, and test/contexts/largest-commands.long.ts counts the rows that they
  * read. A new command does not compile until it has a case here.
  */
 import assert from 'node:assert/strict';
