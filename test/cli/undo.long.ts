@@ -43,7 +43,8 @@ test('undelete takes filters and a time, and spares what was deleted before', as
   assert.deepEqual(idsIn(rest).toSorted(), ['d/old', 'd/other', 'e/1']);
   assert.deepEqual([await deleted(acme), await deleted(globex)], [[], ['d/1']]);
   await assertRefused('writer', 'undelete --since 1h -y', /lacks the right "read"/);
-  assert.match(await output('writer', 'undelete d/1'), /^d\/1 is active, with 1 message\.\n$/);
+  assert.equal(await output('writer', 'undelete d/1'), 'd/1 is active.\n');
+  assert.equal(await output('acme', 'undelete d/1'), 'd/1 is active, with 1 message.\n');
 });
 
 test('undelete and restore refuse filters that could select more than was meant', async () => {

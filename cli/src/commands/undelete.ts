@@ -67,11 +67,10 @@ async function undeleteAll(command: Command, { client }: Session, ids: readonly 
   await inTurns(ids, command.args.length > 0 ? 1 : CALLS_AT_ONCE, async (id) => {
     try {
       const info = await client.undeleteContext(id);
-      printResult(
-        command,
-        info,
-        `${oneLine(id)} is active, with ${counted(info.message_count, 'message')}.`,
-      );
+      // Without the right `read`, the answer has no count.
+      const size =
+        'message_count' in info ? `, with ${counted(info.message_count, 'message')}` : '';
+      printResult(command, info, `${oneLine(id)} is active${size}.`);
     } catch (error) {
       // One that is gone must not hold up the others.
       const isGone = error instanceof FastpacaError && [404, 409].includes(error.status);
