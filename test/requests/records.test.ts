@@ -232,6 +232,15 @@ test('a request with over 1 MiB that the store lacks keeps only its labels', asy
   await assertRecorded([await ask(path, { messages: [user('Next')], tools: toolsOf(1200) })]);
 });
 
+test('a first request is recorded with a large prompt outside its messages', async () => {
+  const prompt = 'Be exact about the delivery. '.repeat(40_000);
+  const messages = [user('Q')];
+  await assertRecorded([
+    await ask('contexts/system/v1/messages', { system: prompt, messages, max_tokens: 10 }),
+    await ask('apps/large/v1/messages', { system: prompt, messages, max_tokens: 10 }),
+  ]);
+});
+
 test('a text that many calls have copied from is read once', async (t) => {
   await ask('contexts/copied/chat/completions', { messages: [user('Q')], tools: toolsOf(1) });
   const requests = new RecordedRequests(node.machine.rowsOf('copied'), 'copied');

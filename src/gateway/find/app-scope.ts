@@ -202,7 +202,7 @@ export class AppScope {
 
   conversation(context: string): StoredConversation {
     const { client, body } = this.#call;
-    const request = { bytes: body.messageBytes, messages: this.messages.length };
+    const request = { bytes: body.size, messages: this.messages.length };
     return new StoredConversation(this.#running.parts, context, { client, request });
   }
 

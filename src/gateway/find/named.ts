@@ -82,7 +82,7 @@ export async function* findNamed(running: RunningCall, named: string): Findings 
   const isNew = call.destination.kind === 'new' && call.isAside !== true;
   const { context = named, metadata } = isNew ? await afterSummary(running, messages) : {};
   const references = messages.filter(namedId).length;
-  const request = { bytes: call.body.messageBytes, messages: messages.length, references };
+  const request = { bytes: call.body.size, messages: messages.length, references };
   const conversation = new StoredConversation(parts, context, { client: call.client, request });
   if (call.isAside === true) {
     const info = await conversation.info();
