@@ -1,6 +1,12 @@
 /** Counts and sizes as the command line and the console show them. */
 
-export const numberOf = (value: number): string => value.toLocaleString('en');
+/** Made at its first use, because that takes 35 ms. */
+let format: Intl.NumberFormat | undefined;
+
+export function numberOf(value: number): string {
+  format ??= new Intl.NumberFormat('en');
+  return format.format(value);
+}
 
 export function counted(count: number, noun: string): string {
   return `${numberOf(count)} ${noun}${count === 1 ? '' : 's'}`;
