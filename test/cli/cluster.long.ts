@@ -91,7 +91,7 @@ describe('fastpaca cluster', () => {
   test('transfer, drain, undrain and remove change a real cluster, and print refusals', async (t) => {
     const four = await startCluster(4, { FASTPACA_API_KEY: KEY }, t);
     const env = { FASTPACA_URL: four.node(0).url, FASTPACA_API_KEY: KEY };
-    const seen = async (): Promise<ClusterView> => JSON.parse((await call(`${env.FASTPACA_URL}/v1/cluster`, 'GET', undefined, { authorization: `Bearer ${KEY}` })).text);
+    const seen = async (): Promise<ClusterView> => JSON.parse((await cli(['cluster', 'status', '--json'], env)).out);
     const nodeNamed = async (id: string): Promise<ClusterView['nodes'][number]> => (await seen()).nodes.find((known) => known.id === id) ?? assert.fail(id);
 
     const group = (await seen()).groups.find(({ leader, replicas }) => leader !== null && leader !== 'node-4' && replicas.includes('node-4')) ?? assert.fail('no such group');

@@ -149,8 +149,7 @@ test('a command of many steps leaves the main thread only if they take long', as
 });
 
 describe('a small command over large messages', () => {
-  // A few more than the copies that may wait for the disk.
-  const count = UNWRITTEN_BYTES_MAX / MESSAGE_BYTES + 4;
+  const count = 40;
   const storedBytes = count * MESSAGE_BYTES;
   const messages = (content: string) =>
     times(count, (i) => ({ ...user(text(content)), id: `m${i}`, author: 'ada', token_count: 1 }));
