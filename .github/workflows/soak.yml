@@ -18,7 +18,7 @@ defaults:
 jobs:
   soak:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v6
         with:

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
-import { ROOT, writeFastpaca } from '../support/programs.ts';
+import { endOnStop, ROOT, writeFastpaca } from '../support/programs.ts';
 
 const SHOWN_PORT = 4000;
 const PORTS = 3;
@@ -80,6 +80,7 @@ export class Terminal {
       ...options,
       stdio: ['ignore', 'pipe', 'ignore'],
     });
+    endOnStop(child);
     let text = '';
     child.stdout.setEncoding('utf8').on('data', (chunk) => (text += chunk));
     return {

@@ -11,7 +11,7 @@ import { setHidden } from '../console/visibility.ts';
 import { json, say, startModel } from '../support/model/index.ts';
 import { freePort } from '../support/ports.ts';
 import { startCluster, until } from '../support/processes.ts';
-import { ROOT } from '../support/programs.ts';
+import { endOnStop, ROOT } from '../support/programs.ts';
 
 const cluster = await startCluster(1);
 
@@ -19,6 +19,7 @@ const cluster = await startCluster(1);
 async function startChat(env: Record<string, string> = {}): Promise<[ChildProcess, string]> {
   const port = await freePort();
   const app = spawn('npm', ['run', '--silent', 'example:chat'], { cwd: ROOT, detached: true, env: { ...process.env, CHAT_PORT: String(port), FASTPACA_URL: cluster.node(0).url, MOCK_WORD_MS: '50', OPENAI_BASE_URL: undefined, MODEL: undefined, ...env }, stdio: ['ignore', 'pipe', 'inherit'] });
+  endOnStop(app);
   const [greeting] = await once(app.stdout ?? assert.fail(), 'data');
   return [app, /http:\S+/.exec(String(greeting))?.[0] ?? ''];
 }

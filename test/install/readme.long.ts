@@ -12,7 +12,7 @@ import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
 import { openDatabase } from '../support/postgres/postgres.ts';
 import { call, until } from '../support/processes.ts';
-import { ROOT } from '../support/programs.ts';
+import { endOnStop, ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 
 const PATH = process.env['PATH'];
@@ -30,6 +30,7 @@ async function startNode(t: TestContext, command: string, home = newDirectory())
     npm_config_update_notifier: 'false',
   };
   const shell = spawn('bash', ['-c', command], { cwd: ROOT, env, detached: true });
+  endOnStop(shell);
   const output = Promise.all([text(shell.stdout), text(shell.stderr)]);
   let isClosed = false;
   shell.on('close', () => (isClosed = true));

@@ -44,7 +44,7 @@ async function runOn(commit: string, { resumes = false, failing = '', last = '',
   let output = '';
   const choice = { steps: [ALONE, CLUSTER, LIGHT], share: [LIGHT], installs: false, resumes };
   const { isComplete } = await runSteps(choice, {
-    results: new Results(folder.path, () => ({ commit, isChanged: started.includes(editedAt) })),
+    results: new Results(folder.path, () => ({ commit, isChanged: editedAt === started.at(-1) })),
     execute: async (step, logFile) => {
       started.push(step);
       if (step === last) stop.abort();
@@ -80,8 +80,8 @@ test('no test runs after a failed build, and no pass counts after an edit', asyn
   const broken = await runOn('e', { failing: 'build' });
   assert.deepEqual([broken.isComplete, broken.started], [false, ['build']]);
   assert.ok(broken.output.endsWith(`Did not run:\n  ${ALONE}\n  ${CLUSTER}\n  ${LIGHT}\n`));
-  await runOn('e', { editedAt: CLUSTER });
-  assert.deepEqual((await runOn('e', { resumes: true })).started, ['build', CLUSTER, LIGHT]);
+  assert.match((await runOn('e', { editedAt: 'build' })).output, /The checkout changed/);
+  assert.equal((await runOn('e', { resumes: true })).started.length, 4);
 });
 
 test('a stopped run ends by naming what did not run', async () => {
@@ -102,19 +102,38 @@ test("a step's result has its exit code, its output and the CPU of its children"
   assert.equal((await shell('true')).hasPassed, true);
 });
 
-test('no process outlives its step, whether that ends or is stopped', async () => {
+test('no process outlives its step', async () => {
   await using server = createServer();
-  const leaves = `trap "" TERM; exec 5<>/dev/tcp/127.0.0.1/${await listen(server)}; sleep 600 &`;
-  for (const isStopped of [false, true]) {
-    const stop = new AbortController();
-    const connected = once(server, 'connection');
-    const result = shell(`(${leaves}) ${isStopped ? '; sleep 600' : ''}`, stop.signal);
-    const [socket] = await connected;
-    const closed = once(socket.resume(), 'close');
-    if (isStopped) stop.abort();
-    assert.equal((await result).hasPassed, !isStopped);
-    await closed;
-  }
+  const line = `exec 5<>/dev/tcp/127.0.0.1/${await listen(server)}; trap "" TERM; sleep 600 &`;
+  const closed = once(server, 'connection').then(([socket]) => once(socket.resume(), 'close'));
+  assert.equal((await shell(line)).hasPassed, true);
+  await closed;
+});
+
+test('a stopped step fails, has time to clean up, and ends the groups that it made', async () => {
+  await using server = createServer();
+  const script = join(folder.path, 'stopped.mjs');
+  const port = await listen(server);
+  writeFileSync(
+    script,
+    `import { spawn } from 'node:child_process';
+    import { endOnStop } from ${JSON.stringify(import.meta.resolve('../support/programs.ts'))};
+    const line = 'exec 5<>/dev/tcp/127.0.0.1/${port}; sleep 600';
+    process.on('exit', () => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+      console.log('cleaned');
+    });
+    process.on('SIGTERM', () => undefined);
+    endOnStop(spawn('bash', ['-c', line], { detached: true }));`,
+  );
+  const stop = new AbortController();
+  const result = shell(`node ${script}; true`, stop.signal);
+  const [socket] = await once(server, 'connection');
+  const closed = once(socket.resume(), 'close');
+  stop.abort();
+  assert.equal((await result).hasPassed, false);
+  assert.match(readFileSync(logFile, 'utf8'), /cleaned/);
+  await closed;
 });
 
 test('a file fails if it skips a test, ends early, or fails in its last hook', async () => {

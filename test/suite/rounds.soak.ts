@@ -7,11 +7,13 @@ import { ROOT } from '../support/programs.ts';
 
 /** TEST_ROUNDS of each step. */
 const ROUNDS = {
+  // The generated tests with the fewest rounds reach thousands.
   short: 35,
   'test/admin/backup.long.ts': 100,
   'test/admin/backup-archive.long.ts': 100,
   'test/archiver/edits.long.ts': 5,
   'test/cluster/members/membership.long.ts': 5,
+  'test/cluster/versions.long.ts': 100,
   'test/contexts/edits.long.ts': 10,
   'test/contexts/histories.long.ts': 10,
   'test/contexts/released.long.ts': 10,

@@ -1,5 +1,5 @@
 /** Runs a program of this repository and returns its output and exit code. */
-import { spawn } from 'node:child_process';
+import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -56,6 +56,20 @@ export const FASTPACA = [process.execPath, ...SERVER_FLAGS, CLI];
 export function writeFastpaca(folder: string): void {
   const script = `#!/bin/sh\nexec ${quoted(FASTPACA)} "$@"\n`;
   writeFileSync(join(folder, 'fastpaca'), script, { mode: 0o755 });
+}
+
+const detached = new Set<ChildProcess>();
+
+/** A detached child has left the process group of its test, so a run that is stopped would miss it. */
+export function endOnStop(child: ChildProcess): void {
+  if (!process.listeners('SIGTERM').includes(endDetached)) process.on('SIGTERM', endDetached);
+  detached.add(child);
+  child.once('exit', () => detached.delete(child));
+}
+
+function endDetached(): void {
+  for (const { pid } of detached) process.kill(-Number(pid), 'SIGKILL');
+  process.exit(1);
 }
 
 export interface Ended {

@@ -20,7 +20,7 @@ const SCRIPT = `
   set +m
   step=$!
   # A step that is ended has ten seconds to clean up.
-  trap 'kill -TERM -$step; for _ in {1..100}; do kill -0 $step && sleep 0.1; done 2>&-' TERM INT HUP
+  trap 'kill -TERM -$step; for _ in {1..100}; do kill -0 -$step && sleep 0.1; done 2>&-' TERM INT HUP
   wait $step
   code=$?
   # Servers that the step has left, even frozen ones, would slow the next steps.

@@ -22,6 +22,8 @@ export function versionOf(checkout: string): Version {
 
 export class Results {
   readonly folder: string;
+  /** After an edit or a checkout, steps may test other code, even if it is undone. */
+  isOutdated = false;
   readonly #table: string;
   readonly #currentFolder: () => string;
 
@@ -41,8 +43,8 @@ export class Results {
   }
 
   record(step: string, { hasPassed, seconds, cpuSeconds }: Result): void {
-    // After an edit or a checkout, the step may have tested other code.
-    if (this.#currentFolder() !== this.folder) return;
+    this.isOutdated ||= this.#currentFolder() !== this.folder;
+    if (this.isOutdated) return;
     const row = [step, hasPassed ? 'passed' : 'failed', seconds.toFixed(1), cpuSeconds.toFixed(1)];
     appendFileSync(this.#table, `${row.join('\t')}\n`);
   }

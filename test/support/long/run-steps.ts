@@ -49,6 +49,7 @@ export async function runSteps(choice: Choice, options: Options): Promise<Outcom
   const duration = `${minutes((performance.now() - began) / 1000)} and ${minutes(cpuSeconds)} of CPU`;
   print(`\n${passed.size} of ${steps.length} steps passed, in ${duration}.`);
   print(`Their output is in ${results.folder}.`);
+  if (results.isOutdated) print('The checkout changed, so --resume repeats the later steps.');
   printList(
     'FAILED:',
     steps.filter((step) => ended.has(step) && !passed.has(step)),
