@@ -19,10 +19,8 @@ export const TEST_FLAGS = [
   // Few tests run for long enough to repay V8's top compiler, and most of their objects die young.
   '--max-opt=2',
   '--min-semi-space-size=32',
-  // A full collection marks all that the process has loaded. By default, buffers cause many.
-  '--external-memory-accounted-in-global-limit',
+  // A full collection marks all that the process has loaded.
   '--initial-old-space-size=256',
-  '--heap-growing-percent=100',
   '--single-threaded-gc',
   '--no-flush-bytecode',
 ];
