@@ -1,5 +1,6 @@
 /** No test is left out of `.ci/run all` or of the workflow, and no part outgrows its budget. */
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { parse } from 'yaml';
@@ -58,6 +59,12 @@ test('a bad command line is refused with its cause', () => {
   for (const [line, cause] of Object.entries(refusals)) {
     assert.throws(() => choose(line.split(' '), { ...COMMIT, isChanged: true }), cause, line);
   }
+});
+
+test('--help prints the usage, and installs nothing', () => {
+  const { stdout, stderr } = spawnSync('.ci/run', ['--help'], { encoding: 'utf8' });
+  assert.equal(stdout, '');
+  assert.match(stderr, /^Usage: \.ci\/run .*--resume[^]*\bdrills\b/m);
 });
 
 test('the fixed set has the test of each promise', () => {

@@ -1,11 +1,16 @@
 /** Which steps a command line names. */
 import { parseArgs } from 'node:util';
-import { stepsOf } from './parts.ts';
+import { PART_NAMES, stepsOf } from './parts.ts';
 import type { Version } from './results.ts';
 import { shardsOf } from './shards.ts';
 
 /** The steps outside the fixed set form so many shares. */
 export const SHARES = 8;
+
+export const USAGE = `Usage: .ci/run [NAME ...] [--resume] [--shard I/N]
+After npm ci, \`npm run test:long --\` takes the same arguments, and installs nothing.
+A name is all, fixed, share, a folder or file from the root of the checkout, or a part:
+${PART_NAMES.join(', ')}`;
 
 export interface Choice {
   readonly steps: readonly string[];

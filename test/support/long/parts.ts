@@ -187,7 +187,5 @@ export function matching(patterns: readonly string[]): string[] {
 function existing(pattern: string): string[] {
   const files = globSync(pattern, { cwd: ROOT });
   if (files.length > 0) return files;
-  throw new Error(
-    `No test matches ${pattern}. Name all, fixed, share, a folder, a file, or a part: ${PART_NAMES.join(', ')}.`,
-  );
+  throw new Error(`No test matches ${pattern}.`);
 }

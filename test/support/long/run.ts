@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { ROOT } from '../programs.ts';
 import { newSharedParent } from '../shared-folders.ts';
-import { choose, type Choice } from './choose.ts';
+import { choose, USAGE, type Choice } from './choose.ts';
 import { BUILT, commandOf } from './commands.ts';
 import { execute } from './execute.ts';
 import { Results, versionOf } from './results.ts';
@@ -16,7 +16,7 @@ let choice: Choice;
 try {
   choice = choose(process.argv.slice(2), versionOf(ROOT));
 } catch (error) {
-  console.error((error as Error).message);
+  console.error(`${(error as Error).message}\n\n${USAGE}`);
   process.exit(2);
 }
 
