@@ -167,7 +167,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     from: 'return earlier;',
     to: 'return [];',
     file: 'test/gateway/apps/cut-request.test.ts',
-    test: 'no generated choice has a task without all later ones, whatever the window has',
+    test: 'the choice for a window with a task that a later one has withdrawn',
   },
   'new-rules-in-old-format': {
     source: 'src/contexts/commands/apply.ts',
@@ -244,7 +244,7 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     from: 'header.editedVersion === 0',
     to: 'true',
     file: 'test/archiver/repair/missing-rows.test.ts',
-    test: 'an edited message counts only with its edit',
+    test: 'an edited message counts only with its edit, once that is flushed',
   },
   'rewrite-without-grace': {
     source: 'archiver/repair/count-before-trim.ts',
